@@ -1,7 +1,7 @@
-"""What a server prints, written by threads of their own.
+"""Non-blocking standard output and error for servers, written by background threads.
 
-A terminal in which somebody has pressed Ctrl-S takes no line, nor does a log driver that hangs.
-Whoever writes to it waits; the event loop must not.
+A write blocks if the terminal is paused with Ctrl-S or the log driver hangs. The event loop must
+never block that way.
 """
 
 from __future__ import annotations
@@ -17,24 +17,24 @@ from threading import Condition, Thread
 from typing import TextIO
 
 KEPT_LINES = 10_000
-"""A few megabytes. What comes then is dropped, and counted."""
-PATIENCE_S = 5.0
-"""So long the end of the process waits for what is not written yet."""
+"""Maximum number of buffered lines (a few megabytes). Further lines are dropped and counted."""
+FLUSH_TIMEOUT_S = 5.0
+"""Time that the exiting process waits for buffered output to be written."""
 
 
 class BackgroundWriter(io.TextIOBase):
-    """A text stream whose `write` never waits."""
+    """A text stream whose `write` never blocks."""
 
     def __init__(self, stream: TextIO, kept_lines: int = KEPT_LINES) -> None:
-        """`stream` has a file descriptor, which nobody else writes to from now on."""
+        """Take over the file descriptor of `stream`. No other code may write to it afterwards."""
         self._descriptor = stream.fileno()
         self._encoding = stream.encoding or "utf-8"
         self._kept_lines = kept_lines
         self._changed = Condition()
-        """Guards all of it. It is never held while something is written."""
+        """Lock for all the state below. It is never held during a write."""
         self._unfinished = ""
         self._lines: deque[str | int] = deque()
-        """A number stands where so many were dropped."""
+        """Buffered lines. An integer is the number of lines dropped at that position."""
         self._writing = False
         self._thread: Thread | None = None
 
@@ -71,13 +71,13 @@ class BackgroundWriter(io.TextIOBase):
         self._changed.notify_all()
 
     def finish(self) -> bool:
-        """Wait for a moment until all is written; False when it is not."""
+        """Wait briefly for all buffered output to be written, and return whether it was."""
         with self._changed:
             if self._unfinished:
                 self._put(self._unfinished)
                 self._unfinished = ""
             return self._changed.wait_for(
-                lambda: not (self._lines or self._writing), timeout=PATIENCE_S
+                lambda: not (self._lines or self._writing), timeout=FLUSH_TIMEOUT_S
             )
 
     def _run(self) -> None:
@@ -89,25 +89,28 @@ class BackgroundWriter(io.TextIOBase):
                 line = self._lines.popleft()
                 self._writing = True
             if isinstance(line, int):
-                line = f"-- {line} lines are missing here: nobody took them from this process --\n"
-            with suppress(OSError):  # whoever read it has gone, or the disk is full
+                line = f"-- {line} lines dropped because the output was blocked --\n"
+            with suppress(OSError):  # The reader has exited, or the disk is full.
                 self._write_out(line.encode(self._encoding, "backslashreplace"))
 
     def _write_out(self, data: bytes) -> None:
-        """Not by way of the stream: at exit Python wants its lock, which a blocked write holds."""
+        """Write directly to the file descriptor.
+
+        A blocked write through the stream would hold its lock, which Python needs at exit.
+        """
         while data:
             try:
                 data = data[os.write(self._descriptor, data) :]
-            except BlockingIOError:  # it was opened not to wait
+            except BlockingIOError:  # The descriptor is non-blocking.
                 select.select([], [self._descriptor], [])
 
 
 @contextmanager
 def output_in_background() -> Iterator[None]:
-    """Standard output and error wait for nobody.
+    """Make standard output and error non-blocking for the duration of the block.
 
-    At the end all of it is written. If somebody does not take it, it stays as it is: whatever is
-    still printed must not keep the process from ending.
+    On exit, buffered output is flushed and the original streams are restored. A stream that is
+    still blocked is not restored, so that later output cannot prevent the process from exiting.
     """
     names = [name for name in ("stdout", "stderr") if _has_descriptor(getattr(sys, name))]
     before = {name: getattr(sys, name) for name in names}

@@ -1,7 +1,7 @@
-"""Listening where servers announce themselves, for `distinv doctor`: who is there at all?
+"""Passive listener for server beacons, used by `distinv doctor`.
 
-A client asks for the servers of one cluster, and hears nobody else. This hears everybody who has
-the key, of whatever cluster, and of the others that they are there.
+A client only sees the servers of its own cluster. This listener sees every server that uses the
+same key, in any cluster, and it notices the presence of servers that use other keys.
 """
 
 from __future__ import annotations
@@ -35,43 +35,43 @@ from distinv.wire.messages import Beacon
 
 
 @frozen
-class HeardServer:
-    """What one process says of itself to everybody."""
+class SeenServer:
+    """A server process, as described by its beacon."""
 
     node: NodeId
     boot: int
-    """Its run: two runs of one id at the same time are two processes."""
+    """Boot id. Two live boot ids with the same server id mean two processes."""
     address: Address
     name: str
     cluster: str
     cluster_id: int
-    """0 while it is blank."""
+    """The cluster id, or 0 while the server is uninitialized."""
     expect: int
-    """How many servers it waits for before the cluster is born; 0 for as many as are found."""
+    """Number of servers required to bootstrap the cluster; 0 means as many as are found."""
     speaks: tuple[int, int]
 
 
 @frozen(kw_only=True)
-class Heard:
-    """Everything that was heard besides the answers of the cluster's servers."""
+class Observations:
+    """Network observations other than the status replies of the cluster's servers."""
 
-    servers: tuple[HeardServer, ...] = ()
+    servers: tuple[SeenServer, ...] = ()
     notices: tuple[Notice, ...] = ()
-    deaf: str = ""
-    """Why announcements could not be heard."""
-    asked: tuple[Address, ...] = ()
-    """Addresses that were given, instead of looking for servers."""
-    refused: tuple[Address, ...] = ()
-    """Where the machine says that no program listens."""
-    here_only: bool = False
-    """Without a key only this machine is searched."""
+    listen_error: str = ""
+    """Reason why beacons could not be received, or an empty string."""
+    given: tuple[Address, ...] = ()
+    """Server addresses that the user gave in place of discovery."""
+    closed: tuple[Address, ...] = ()
+    """Addresses whose host reports that the port is closed."""
+    local_only: bool = False
+    """Whether discovery was limited to this machine because there is no key."""
     beacon_port: int = 4746
 
-    def runs(self) -> list[list[HeardServer]]:
-        """Of each id that several processes have: all that are not known to be gone."""
-        found: dict[tuple[NodeId, str], dict[int, HeardServer]] = {}
+    def duplicates(self) -> list[list[SeenServer]]:
+        """Return groups of processes that share a server id, omitting those known to be gone."""
+        found: dict[tuple[NodeId, str], dict[int, SeenServer]] = {}
         for each in self.servers:
-            if each.address not in self.refused:
+            if each.address not in self.closed:
                 found.setdefault((each.node, each.cluster), {})[each.boot] = each
         several = [list(runs.values()) for runs in found.values()]
         return [runs for runs in several if len({run.address for run in runs}) > 1]
@@ -79,30 +79,30 @@ class Heard:
 
 @define(eq=False)
 class BeaconListener:
-    """An ear at the beacon port, or where else a discovery hears; it says nothing."""
+    """Receiver of beacons from the beacon port or a discovery plugin. It never sends."""
 
     config: Config
     key: bytes | Credential | None
     discovery: str | None = None
-    """The plugin's name, if it is not the built-in one."""
-    _ear: Endpoint = field(init=False)
-    _servers: dict[tuple[NodeId, int], HeardServer] = field(factory=dict)
+    """Name of the discovery plugin, or None for the built-in beacons."""
+    _endpoint: Endpoint = field(init=False)
+    _servers: dict[tuple[NodeId, int], SeenServer] = field(factory=dict)
     _notices: dict[tuple[str, Address], Notice] = field(factory=dict)
-    deaf: str = ""
+    listen_error: str = ""
 
     def __attrs_post_init__(self) -> None:
-        self._ear = Endpoint(
+        self._endpoint = Endpoint(
             self_id=random_id(),
             boot=random_id(),
             seal=seal_for(self.key),
-            random=Random(0),  # it never speaks
+            random=Random(0),  # Unused, because the listener never sends.
             timing=self.config.timing,
             limits=self.config.limits,
             payload_bytes=self.config.network.payload_bytes,
         )
 
     @property
-    def servers(self) -> tuple[HeardServer, ...]:
+    def servers(self) -> tuple[SeenServer, ...]:
         return tuple(self._servers.values())
 
     @property
@@ -110,13 +110,13 @@ class BeaconListener:
         return tuple(self._notices.values())
 
     @property
-    def doubled(self) -> list[Address]:
-        """Where ids were heard that were heard in several places: somebody may be gone there."""
-        several = Heard(servers=self.servers).runs()
+    def duplicate_addresses(self) -> list[Address]:
+        """Addresses of servers whose id was seen at several addresses. Some may be stale."""
+        several = Observations(servers=self.servers).duplicates()
         return [run.address for runs in several for run in runs]
 
     async def listen(self, *, insecure: bool) -> None:
-        """Hear until cancelled. A port that cannot be shared is kept in `deaf`."""
+        """Listen until cancelled. Errors, such as a busy port, are stored in `listen_error`."""
         network, keyed = self.config.network, self.key is not None
         try:
             binding = await choose_binding(
@@ -130,24 +130,24 @@ class BeaconListener:
             )
             with blaming("discovery"):
                 found = await Plugins().discovery(self.discovery or "beacon")(context)
-            discovery = GuardedDiscovery(found, self.config, self._complain)
+            discovery = GuardedDiscovery(found, self.config, self._record_error)
         except (ConfigError, PluginError) as error:
-            self.deaf = str(error)
+            self.listen_error = str(error)
             return
         try:
-            await discovery.listen(self.hear)
+            await discovery.listen(self.receive)
         finally:
             with anyio.CancelScope(shield=True):
                 await discovery.aclose()
 
-    def _complain(self, text: str, error: Exception) -> None:
-        self.deaf = f"{text}: {error!r}"
+    def _record_error(self, text: str, error: Exception) -> None:
+        self.listen_error = f"{text}: {error!r}"
 
-    def hear(self, datagram: Datagram) -> None:
-        """A datagram from whoever announces itself, or anything else."""
+    def receive(self, datagram: Datagram) -> None:
+        """Process one untrusted datagram, and record its sender if it is a beacon."""
         data, address = datagram
-        arrived = self._ear.receive_untrusted(data, address, monotonic_us())
-        for event in self._ear.take_events():
+        arrived = self._endpoint.receive_untrusted(data, address, monotonic_us())
+        for event in self._endpoint.take_events():
             if isinstance(event, Notice) and len(self._notices) < self.config.limits.notices_max:
                 self._notices.setdefault((event.kind, event.address), event)
         for incoming in arrived:
@@ -163,7 +163,7 @@ class BeaconListener:
         known = (node, boot) in self._servers
         if not known and len(self._servers) >= self.config.limits.servers_max:
             self._servers.pop(next(iter(self._servers)))
-        self._servers[node, boot] = HeardServer(
+        self._servers[node, boot] = SeenServer(
             node,
             boot,
             address,
@@ -175,9 +175,9 @@ class BeaconListener:
         )
 
 
-async def refused_of(addresses: Sequence[Address], network: Network) -> tuple[Address, ...]:
-    """Those of the addresses where the machine says that no program listens."""
-    refused = []
+async def closed_addresses(addresses: Sequence[Address], network: Network) -> tuple[Address, ...]:
+    """Return the addresses whose host reports that the port is closed."""
+    closed = []
     transport = await open_udp(TransportContext(evolve(network, port=0), server=False))
     try:
         for host, port in addresses:
@@ -187,8 +187,8 @@ async def refused_of(addresses: Sequence[Address], network: Network) -> tuple[Ad
                 continue
             for address in found:
                 if await transport.probe(address):
-                    refused.append((host, port))
+                    closed.append((host, port))
     finally:
         with anyio.CancelScope(shield=True):
             await transport.aclose()
-    return tuple(dict.fromkeys(refused))
+    return tuple(dict.fromkeys(closed))

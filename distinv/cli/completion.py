@@ -1,4 +1,4 @@
-"""`distinv completion`: a script that lets a shell complete commands, options and file names."""
+"""`distinv completion`: shell completion for commands, options and file names."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ SHELLS = ("bash", "zsh", "fish")
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "completion",
-        help="print a script that completes commands in bash, zsh or fish",
-        description="Print a script for your shell, which then completes commands, options and "
-        "file names when you press Tab.",
+        help="print a shell completion script",
+        description="Print a script that makes your shell complete commands, options and file "
+        "names when you press Tab.",
     )
-    parser.add_argument("shell", choices=SHELLS)
+    parser.add_argument("shell", choices=SHELLS, help="shell to generate the script for")
     parser.set_defaults(run=run)
 
 
 def run(options: argparse.Namespace) -> int:
-    from distinv.cli.main import make_parser  # it imports every command, this one too
+    from distinv.cli.main import make_parser  # Imported late to avoid an import cycle.
 
     try:
         import shtab
     except ImportError:
-        raise ConfigError("this needs the package shtab: pip install 'distinv[cli]'") from None
+        raise ConfigError("shell completion requires shtab: pip install 'distinv[cli]'") from None
 
     files = {"FILE": shtab.FILE, "DIR": shtab.DIRECTORY}
     parser = make_parser()
@@ -41,13 +41,14 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _actions(parser: argparse.ArgumentParser) -> list[argparse.Action]:
-    """Also those of the commands."""
+    """Return the actions of a parser and of all its subcommands."""
     found = []
     for action in parser._actions:
         found.append(action)
         if isinstance(action, argparse._SubParsersAction):
             short = {each.dest: each.help for each in action._choices_actions}
             for name, command in action.choices.items():
-                command.description = short.get(name)  # which is shown beside the command
+                # Shells show the description next to the command, so use the short one.
+                command.description = short.get(name)
                 found += _actions(command)
     return found

@@ -1,4 +1,4 @@
-"""`distinv count`: a stocktake, from the first shelf to the corrected stock."""
+"""`distinv count`: open, record, review and apply stocktakes."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Literal
 
 from distinv.cli.files import add_reading, run_import
 from distinv.cli.inventory import (
-    about_of,
-    add_about,
     add_command,
     add_limit,
     add_local,
+    add_metadata,
+    metadata_of,
     parse_line,
+    read_options_of,
     read_pages,
-    reading_of,
     show,
     show_receipt,
 )
@@ -30,54 +30,64 @@ _LINE_COLUMNS = ("sku", "expected", "counted", "variance")
 
 
 def add_to(commands: Commands) -> None:
-    text = "take stock while the shop is open"
+    text = "run a stocktake without stopping sales"
     steps: Commands = commands.add_parser(
         "count", help=text, description=text[:1].upper() + text[1:] + "."
-    ).add_subparsers(title="steps", required=True)
-    opened = add_command(steps, "open", _open, "begin a stocktake of one location")
-    opened.add_argument("--location", default="main")
-    add_about(opened)
-    record = add_command(steps, "record", _record, "say what was counted, right when it was")
+    ).add_subparsers(title="steps", required=True, help="the step to run")
+    opened = add_command(steps, "open", _open, "start a stocktake of one location")
+    opened.add_argument("--location", default="main", help="location to count")
+    add_metadata(opened)
+    record = add_command(steps, "record", _record, "record quantities as soon as they are counted")
     _add_id(record)
-    record.add_argument("line", nargs="+", metavar="SKU=COUNTED", help="record: 0 for none")
-    add_about(record)
+    record.add_argument(
+        "line",
+        nargs="+",
+        metavar="SKU=COUNTED",
+        help="an item and its counted quantity, which may be 0",
+    )
+    add_metadata(record)
     reading = steps.add_parser(
         "import",
-        help="record what a file says was counted, or scanned",
-        description="Record what FILE says was counted: codes and numbers, or scanned codes, each "
-        "of which is one. What stands in several lines is added up.",
+        help="record counted quantities or scans from a file",
+        description="Record the counts in FILE. Each line holds a code and a quantity, or just "
+        "a scanned code, which counts as one unit. Lines for the same item are "
+        "added up.",
     )
     _add_id(reading)
-    reading.add_argument("file", metavar="FILE")
+    reading.add_argument("file", metavar="FILE", help="CSV, spreadsheet or JSON file of counts")
     add_reading(reading)
     add_client(reading)
     reading.set_defaults(run=_import)
-    shown = add_command(steps, "show", _show, "compare what was counted with what was expected")
+    shown = add_command(steps, "show", _show, "compare counted and expected quantities")
     _add_id(shown)
     add_local(shown)
-    listed = add_command(steps, "list", _list, "list stocktakes, also those that are over")
+    listed = add_command(steps, "list", _list, "list stocktakes, including closed ones")
     add_limit(listed)
     add_local(listed)
-    applied = add_command(steps, "apply", _apply, "correct the stock by every variance")
+    applied = add_command(
+        steps, "apply", _apply, "adjust the stock by the variances of a stocktake"
+    )
     _add_id(applied)
     applied.add_argument(
         "--release-held",
         action="store_true",
-        help="apply: where too little is left, release held reservations, the newest first",
+        help="if applying would leave too little stock, release held reservations, newest first",
     )
-    add_about(applied)
-    discarded = add_command(steps, "discard", _discard, "end a stocktake without any effect")
+    add_metadata(applied)
+    discarded = add_command(
+        steps, "discard", _discard, "close a stocktake without changing the stock"
+    )
     _add_id(discarded)
-    add_about(discarded)
+    add_metadata(discarded)
 
 
 def _add_id(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("count", metavar="ID", type=count, help="the stocktake's number")
+    parser.add_argument("count", metavar="ID", type=count, help="stocktake id")
 
 
 def _open(options: argparse.Namespace) -> int:
     opened = with_client(
-        options, lambda client: client.open_count(location=options.location, **about_of(options))
+        options, lambda client: client.open_count(location=options.location, **metadata_of(options))
     )
     return show_lines(
         options, opened, f"{_title(opened)}: distinv count record {opened.id} SKU=COUNTED …"
@@ -87,7 +97,7 @@ def _open(options: argparse.Namespace) -> int:
 def _record(options: argparse.Namespace) -> int:
     lines = [parse_line(text) for text in options.line]
     recorded = with_client(
-        options, lambda client: client.record_count(options.count, lines, **about_of(options))
+        options, lambda client: client.record_count(options.count, lines, **metadata_of(options))
     )
     return show(options, {"count": options.count, "lines": recorded}, _LINE_COLUMNS, recorded)
 
@@ -98,7 +108,7 @@ def _import(options: argparse.Namespace) -> int:
 
 def _show(options: argparse.Namespace) -> int:
     found = with_client(
-        options, lambda client: client.get_count(options.count, **reading_of(options))
+        options, lambda client: client.get_count(options.count, **read_options_of(options))
     )
     return show(options, found, _LINE_COLUMNS, found.lines, title=_title(found))
 
@@ -110,7 +120,7 @@ def _title(found: Count) -> str:
 def _list(options: argparse.Namespace) -> int:
     rows, seq = read_pages(
         options,
-        lambda client, after, limit: client.list_counts(after, limit, **reading_of(options)),
+        lambda client, after, limit: client.list_counts(after, limit, **read_options_of(options)),
     )
     return show(options, {"counts": rows, "as_of": seq}, _COLUMNS, rows)
 
@@ -122,17 +132,20 @@ def _apply(options: argparse.Namespace) -> int:
         receipt = with_client(
             options,
             lambda client: client.apply_count(
-                options.count, on_shortage=on_shortage, **about_of(options)
+                options.count, on_shortage=on_shortage, **metadata_of(options)
             ),
         )
-    except InsufficientStock as refusal:
-        refusal.add_note("Reservations hold the rest: --release-held gives the newest back.")
+    except InsufficientStock as rejection:
+        rejection.add_note(
+            "The remaining units are reserved; use --release-held to release the newest "
+            "reservations."
+        )
         raise
     return show_receipt(options, receipt)
 
 
 def _discard(options: argparse.Namespace) -> int:
     receipt = with_client(
-        options, lambda client: client.discard_count(options.count, **about_of(options))
+        options, lambda client: client.discard_count(options.count, **metadata_of(options))
     )
     return show_receipt(options, receipt)

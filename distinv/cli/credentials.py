@@ -1,4 +1,4 @@
-"""`distinv credential`, `whoami`, `revoke`: who may do what."""
+"""`distinv credential`, `whoami` and `revoke`: access control."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from distinv.cli.keys import keep_to_oneself, write_secret
+from distinv.cli.keys import make_stdout_private, write_secret
 from distinv.cli.options import Commands, add_client, add_json, with_client
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE
@@ -24,56 +24,69 @@ def add_to(commands: Commands) -> None:
     _add_credential(commands)
     whoami = commands.add_parser(
         "whoami",
-        help="ask a server who you are, and what you may do",
-        description="Ask a server what it takes you for, by your key or your credential.",
+        help="show your name and rights",
+        description="Show the name and rights that a server derives from your key or credential.",
     )
     add_client(whoami)
     whoami.set_defaults(run=_run_whoami)
     revoke = commands.add_parser(
         "revoke",
-        help="refuse whoever has a credential of this name, as of a till that was lost",
-        description="Refuse whoever has a credential of this name, from now on and on every "
-        "server. Without a name: list the revoked ones.",
+        help="revoke a credential, or list revoked ones",
+        description="Make every server reject all credentials with this name, for example after "
+        "a till is lost. Without NAME, list the revoked names.",
     )
-    revoke.add_argument("name", metavar="NAME", nargs="?", help="as in the credential")
-    revoke.add_argument("--undo", action="store_true", help="let it be used again")
+    revoke.add_argument("name", metavar="NAME", nargs="?", help="name in the credential")
+    revoke.add_argument("--undo", action="store_true", help="lift the revocation")
     add_client(revoke)
     revoke.set_defaults(run=_run_revoke)
 
 
 def _add_credential(commands: Commands) -> None:
-    rights = "; ".join([f"{name}: {text}" for name, text in RIGHTS.items()])
-    sets = "; ".join([f"{name}: {', '.join(parts)}" for name, parts in SETS.items()])
+    rights = ", ".join([f"{name} ({text})" for name, text in RIGHTS.items()])
+    sets = ", ".join([f"{name} ({', '.join(parts)})" for name, parts in SETS.items()])
     parser = commands.add_parser(
         "credential",
-        help="make a file that lets a till, a scanner or a shop do what it needs, and no more",
-        description="Make a credential: it is used where a client takes the cluster key. Rights: "
-        f"{rights}. Sets of them: {sets}.",
+        help="create a credential with limited rights",
+        description="Create a credential, which a client such as a till or a scanner uses in "
+        f"place of the cluster key. The rights are: {rights}. The predefined sets of "
+        f"rights are: {sets}.",
     )
-    parser.add_argument("name", metavar="NAME", nargs="?", help="who it is for, in the ledger")
+    parser.add_argument(
+        "name", metavar="NAME", nargs="?", help="name of the holder, recorded in the ledger"
+    )
     parser.add_argument(
         "--may",
         metavar="RIGHT,…",
         action="append",
-        help="what it allows: rights, or sets of them (may be repeated)",
+        help="rights or sets of rights to grant (can be repeated)",
     )
     parser.add_argument(
         "--location",
         metavar="NAME",
         action="append",
         default=[],
-        help="change stock there only (may be repeated)",
+        help="allow stock changes only at this location; can be repeated (default: all locations)",
     )
     parser.add_argument(
-        "--expires", metavar="WHEN", help="its last day, a moment, or a number of days such as 90d"
+        "--expires",
+        metavar="WHEN",
+        help="last valid date, a timestamp, or a number of days such as 90d (default: never)",
     )
     parser.add_argument(
-        "--key", metavar="FILE", help="the cluster key (or the environment's DISTINV_KEY)"
+        "--key",
+        metavar="FILE",
+        help="cluster key file (default: the DISTINV_KEY environment variable)",
     )
     parser.add_argument(
-        "--out", metavar="FILE", help="write it there, readable for you alone (else it is printed)"
+        "--out",
+        metavar="FILE",
+        help="write to this file, readable only by you (default: standard output)",
     )
-    parser.add_argument("--show", metavar="FILE", help="say what a credential allows instead")
+    parser.add_argument(
+        "--show",
+        metavar="FILE",
+        help="show the rights of an existing credential instead of creating one",
+    )
     add_json(parser)
     parser.set_defaults(run=_run_credential)
 
@@ -87,20 +100,23 @@ def _run_credential(options: argparse.Namespace) -> int:
         return _show(load_secret(options.show), options)
     if not options.name or not options.may:
         raise ConfigError(
-            "say who it is for and what it allows: distinv credential till-7 --may till"
+            "NAME and --may are required, for example: distinv credential till-7 --may till"
         )
     claims = make_claims(
         options.name, ",".join(options.may), locations=options.location, expires=options.expires
     )
-    for place in options.location:
-        if "," in place:
-            say(f"{place!r} is one place: repeat --location for several", to=sys.stderr)
+    for location in options.location:
+        if "," in location:
+            say(
+                f"{location!r} is treated as a single location; repeat --location to give several",
+                to=sys.stderr,
+            )
     key = load_key(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
     if key is None:
-        raise ConfigError("a credential is made with the cluster key: give it with --key")
+        raise ConfigError("creating a credential requires the cluster key; pass it with --key")
     text = write_credential(make_credential(key, claims))
     if options.out is None:
-        keep_to_oneself()
+        make_stdout_private()
         return show_lines(options, {"credential": text, **_described(claims)}, *text.splitlines())
     write_secret(options.out, text)
     value = {"file": options.out, **_described(claims)}
@@ -117,16 +133,16 @@ def _show(secret: bytes | Credential | None, options: argparse.Namespace) -> int
         return DONE
     say(_ALL if claims is None else str(claims))
     if isinstance(secret, Credential):
-        say(f"made with the cluster key {secret.key_print.hex()}")
+        say(f"created with cluster key {secret.key_print.hex()}")
         end = secret.claims.expires
         if end is not None and end <= datetime.now(UTC):
-            say("by this machine's clock it has expired: make another one")
+            say("this credential has expired according to the local clock; create a new one")
     elif secret is not None:
-        say(f"its fingerprint is {key_print(secret)}")
+        say(f"fingerprint: {key_print(secret)}")
     return DONE
 
 
-_ALL = "this is the cluster key: who has it may do everything"
+_ALL = "this is the cluster key, which grants all rights"
 
 
 def _described(claims: Claims | None) -> dict[str, Any]:
@@ -143,29 +159,29 @@ def _described(claims: Claims | None) -> dict[str, Any]:
 def _run_whoami(options: argparse.Namespace) -> int:
     claims = with_client(options, lambda client: client.whoami())
     return show_lines(
-        options, _described(claims), "you may do everything" if claims is None else claims
+        options, _described(claims), "you have all rights" if claims is None else claims
     )
 
 
 def _run_revoke(options: argparse.Namespace) -> int:
     if options.name is None:
         if options.undo:
-            raise ConfigError("say whose credentials may be used again")
+            raise ConfigError("--undo requires the name of a revoked credential")
         revoked = with_client(options, lambda client: client.revoked())
         _list(revoked, options)
         return DONE
-    options.name = options.name.strip()  # as in the credential
+    options.name = options.name.strip()  # Names in credentials are stripped too.
     seen = with_client(options, lambda client: _revoke(client, options))
     if options.json:
         print_json({"name": options.name, "revoked": not options.undo, "seen": seen})
     elif options.undo:
-        say(f"{options.name} {'may be used again' if seen else 'was not revoked'}")
+        say(f"{options.name} {'is no longer revoked' if seen else 'was not revoked'}")
     else:
-        say(f"{options.name} is refused from now on, on every server")
+        say(f"{options.name} is now revoked on every server")
         if not seen:
             say(
-                "nobody of that name was here lately: is it spelt right? "
-                "`distinv revoke --undo` takes it back",
+                "no client has used this name recently; check the spelling, and use `distinv "
+                "revoke --undo` if it is wrong",
                 to=sys.stderr,
             )
     return DONE
@@ -185,4 +201,4 @@ def _list(revoked: tuple[RevokedName, ...], options: argparse.Namespace) -> None
     elif revoked:
         print_table(("name", "since", "by"), revoked)
     else:
-        say("no credential is revoked")
+        say("no credentials are revoked")

@@ -1,8 +1,8 @@
-"""`distinv demo`: three servers, a rush of orders, a killed leader, and the books checked.
+"""`distinv demo`: sell orders on three servers, kill the leader, and verify the result.
 
-The servers are real processes on this machine, in a cluster of their own. Half-way through the
-orders the leader gets a SIGKILL and is started again. At the end everything is judged by a plain
-replay of all answers in seq order, which knows nothing of distinv.
+The servers are real processes on this machine, in a separate cluster. Halfway through the orders,
+the leader is killed with SIGKILL and restarted. The result is checked by replaying all responses in
+seq order against a simple model that is independent of distinv.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from distinv.cli.options import (
     whole,
 )
 from distinv.cli.output import print_json, print_table, say
-from distinv.cli.problems import DONE, REFUSED
+from distinv.cli.problems import DONE, REJECTED
 from distinv.errors import ConfigError, DistinvError, InsufficientStock, LogUnavailable
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from distinv.testing.log_services import LogService
     from distinv.testing.processes import ServerProcesses, ServerStatus
 
-_GOODS = {
+_ITEMS = {
     "85123A": "Hanging heart holder",
     "71053": "Metal lantern",
     "84406B": "Cream cupid coat hanger",
@@ -50,37 +50,49 @@ _GOODS = {
     "21730": "Star T-light holder",
 }
 _SCARCE = ("85123A", "22423")
-"""Of these there is less than the orders ask for, so that the last ones are refused."""
+"""Items stocked below demand, so that the last orders for them are rejected."""
 _CALLERS_PER_TILL = 4
-_AWAY_S = 15
+_DOWNTIME_S = 15
 
 
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "demo",
-        help="see it work: three servers, orders, and a killed leader",
+        help="sell orders on a local cluster and kill its leader",
         description="Start real servers on this machine, sell orders from concurrent callers, "
-        "kill the leader half-way, and check that nothing was lost or sold twice.",
+        "kill the leader halfway through, and check that nothing was lost or sold "
+        "twice.",
     )
-    parser.add_argument("--servers", metavar="N", type=count, default=3, help="how many (3)")
-    parser.add_argument("--orders", metavar="N", type=count, default=2_000, help="how many (2000)")
-    parser.add_argument("--election", metavar="NAME", default="bully", help="bully, ring, …")
+    parser.add_argument("--servers", metavar="N", type=count, default=3, help="number of servers")
+    parser.add_argument("--orders", metavar="N", type=count, default=2_000, help="number of orders")
+    parser.add_argument(
+        "--election", metavar="NAME", default="bully", help="election plugin, such as bully or ring"
+    )
     parser.add_argument(
         "--log",
         metavar="URL",
-        help="on a shared log, which is removed at the end. With just `postgresql` or `nats`: "
-        "start three nodes of it here, and kill their leader too",
+        help="use a temporary shared log at this URL; `postgresql` or `nats` alone starts three "
+        "local nodes of that service and kills their leader too",
     )
     add_backend(parser)
-    parser.add_argument("--loss", metavar="P", type=probability, default=0.0)
-    parser.add_argument("--seed", metavar="N", type=whole, default=1, help="makes the same orders")
     parser.add_argument(
-        "--timeout", metavar="SECONDS", type=positive, default=30.0, help="of one order (30)"
+        "--loss",
+        metavar="P",
+        type=probability,
+        default=0.0,
+        help="probability of dropping each datagram",
+    )
+    parser.add_argument(
+        "--seed", metavar="N", type=whole, default=1, help="random seed for the orders"
+    )
+    parser.add_argument(
+        "--timeout", metavar="SECONDS", type=positive, default=30.0, help="timeout for each order"
     )
     parser.add_argument(
         "--stay",
         action="store_true",
-        help="then go on trading slowly until Ctrl-C, to try `distinv web` and `top` beside it",
+        help="keep trading slowly until Ctrl-C, so that you can try `distinv web` and `distinv "
+        "top`",
     )
     add_json(parser)
     parser.set_defaults(run=run)
@@ -88,14 +100,14 @@ def add_to(commands: Commands) -> None:
 
 def run(options: argparse.Namespace) -> int:
     narrate: Callable[[str], None] = (lambda text: None) if options.json else say
-    report = run_on(options.backend, partial(_play, options, narrate))
-    return DONE if report["verdict"] == "ok" else REFUSED
+    report = run_on(options.backend, partial(_run_scenario, options, narrate))
+    return DONE if report["verdict"] == "ok" else REJECTED
 
 
-# --- the play ---------------------------------------------------------------------------------
+# --- scenario ---------------------------------------------------------------------------------
 
 
-async def _play(options: argparse.Namespace, say: Callable[[str], None]) -> dict[str, Any]:
+async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None]) -> dict[str, Any]:
     from distinv.testing.processes import ServerProcesses
 
     servers = ServerProcesses(
@@ -111,17 +123,21 @@ async def _play(options: argparse.Namespace, say: Callable[[str], None]) -> dict
             service = await _use_log(options.log, servers, stack, say)
         say(f"starting {options.servers} servers")
         await stack.enter_async_context(servers)
-        who = "all serve" if servers.log else f"{(await servers.leader()).name} leads"
-        say(f"they have found each other; {who}")
-        shop = Shop(servers, Random(options.seed), options.orders, options.timeout)
-        await shop.open()
-        say(f"selling {options.orders} orders, from {shop.callers} concurrent callers")
-        await shop.sell(Killer(servers, say, service))
-        say("all orders are answered; waiting for every server to catch up")
+        who = (
+            "all servers are serving"
+            if servers.log
+            else f"{(await servers.leader()).name} is the leader"
+        )
+        say(f"the cluster has formed; {who}")
+        workload = Workload(servers, Random(options.seed), options.orders, options.timeout)
+        await workload.open()
+        say(f"selling {options.orders} orders from {workload.callers} concurrent callers")
+        await workload.sell(Killer(servers, say, service))
+        say("all orders are processed; waiting for every server to catch up")
         statuses = await servers.wait_converged()
-        problems = await shop.judge(statuses)
+        problems = await workload.verify(statuses)
         kills = sum(server.kills for server in servers.servers)
-        report = shop.report(statuses, problems) | {
+        report = workload.report(statuses, problems) | {
             "leader_kills": kills,
             "shared_log": servers.log is not None,
             "election": options.election,
@@ -137,7 +153,7 @@ async def _play(options: argparse.Namespace, say: Callable[[str], None]) -> dict
 async def _use_log(
     log: str, servers: ServerProcesses, stack: AsyncExitStack, say: Callable[[str], None]
 ) -> LogService | None:
-    """Returns the service, if it is the demo's own."""
+    """Set up the shared log, and return the log service if the demo started one."""
     import anyio
 
     from distinv.plugins.manager import Plugins
@@ -149,19 +165,19 @@ async def _use_log(
         servers.log = service.url
         return service
     if "#" in log:
-        raise ConfigError("the demo makes a log of its own, and removes it: leave #NAME out")
+        raise ConfigError("the demo creates and removes its own log; omit #NAME from the URL")
     chosen = Plugins().log(log, servers.cluster)
     opened = await stack.enter_async_context(aclosing(await chosen.open()))
-    await opened.last_index()  # what is wrong with the URL is said once, here
+    await opened.last_index()  # Report a bad URL once, before any server starts.
 
     async def remove() -> None:
-        with anyio.move_on_after(_AWAY_S, shield=True):
+        with anyio.move_on_after(_DOWNTIME_S, shield=True):
             while True:
                 with suppress(LogUnavailable):
                     await opened.destroy()
                     return
                 await anyio.sleep(0.1)
-        say(f"could not remove {chosen.label}: the service does not answer")
+        say(f"could not remove {chosen.label}: the log service is not responding")
 
     stack.push_async_callback(remove)
     servers.log = log
@@ -169,27 +185,32 @@ async def _use_log(
 
 
 async def _stay(servers: ServerProcesses, random: Random) -> None:
-    """Sell twice a second, order what has run out, and start servers again that were killed."""
+    """Sell twice a second, restock sold-out items, and restart killed servers."""
     import anyio
 
     where = shlex.join(servers.client_arguments)
-    processes = ", ".join([f"{server.name} is {server.pid}" for server in servers.servers])
+    processes = ", ".join([f"{server.name} is pid {server.pid}" for server in servers.servers])
     async with servers.client("till", timeout=1) as till:
-        for sku in _GOODS:
+        for sku in _ITEMS:
             await till.set_thresholds(sku, reorder_point=20, timeout=30)
-        say("", "the servers stay until Ctrl-C. In another terminal, try one of", to=sys.stderr)
+        say(
+            "",
+            "the servers keep running until Ctrl-C. In another terminal, run one of",
+            to=sys.stderr,
+        )
         say(f"  distinv web {where}", f"  distinv top {where}", to=sys.stderr)
-        say(f"and kill a process ({processes}): it comes back after {_AWAY_S} s", to=sys.stderr)
+        say(f"and kill a server ({processes}); it restarts after {_DOWNTIME_S} s", to=sys.stderr)
         last_seen: dict[str, float] = {}
         while True:
-            now, sku = anyio.current_time(), random.choice(list(_GOODS))
+            now, sku = anyio.current_time(), random.choice(list(_ITEMS))
             for server in servers.servers:
                 if server.running:
                     last_seen[server.name] = now
-                elif now - last_seen.setdefault(server.name, now) > _AWAY_S:
+                elif now - last_seen.setdefault(server.name, now) > _DOWNTIME_S:
                     server.launch()
-                    say(f"{server.name} is back, as process {server.pid}", to=sys.stderr)
-            with suppress(DistinvError):  # an outage, or a visitor has changed the goods
+                    say(f"{server.name} restarted with pid {server.pid}", to=sys.stderr)
+            # The cluster may be down, or the user may have changed the items.
+            with suppress(DistinvError):
                 if available := await till.available(sku):
                     await till.purchase({sku: min(available, random.randint(1, 6))})
                 elif random.random() < 0.3:
@@ -198,7 +219,7 @@ async def _stay(servers: ServerProcesses, random: Random) -> None:
 
 
 class Killer:
-    """Kills the leader half-way, while orders are under way, and starts it again."""
+    """Task that kills and restarts the leader while orders are in flight."""
 
     def __init__(
         self,
@@ -211,7 +232,7 @@ class Killer:
         self._say = say
 
     async def run(self, near: Event, now: Event, done: Event, till: InventoryClient) -> None:
-        """When `near`, look for the leader; kill it `now`, and say when that is `done`."""
+        """Find the leader once `near` is set, kill it once `now` is set, then set `done`."""
         await near.wait()
         leader = await self._servers.leader()
         await now.wait()
@@ -222,24 +243,24 @@ class Killer:
             return
         await leader.kill()
         done.set()
-        self._say(f"half-way: {leader.name}, the leader, was killed (SIGKILL)")
+        self._say(f"halfway: killed the leader, {leader.name}, with SIGKILL")
         if len(self._servers.servers) >= 3:
             successor = await self._servers.leader()
-            self._say(f"{successor.name} leads, service goes on; starting {leader.name} again")
+            self._say(f"{successor.name} has taken over as leader; restarting {leader.name}")
         await leader.start()
 
     async def _kill_on_log(self, name: str, done: Event) -> None:
         await self._servers[name].kill()
-        self._say(f"half-way: {name}, which a till was using, was killed (SIGKILL)")
+        self._say(f"halfway: killed {name} with SIGKILL while a till was using it")
         if self._service is not None:
             await self._service.kill_leader()
-            self._say("and so was the leader of the log service")
+            self._say("also killed the leader of the log service")
         done.set()
         await self._servers[name].start()
 
 
-class Shop:
-    """The orders, who sends them, and what was answered."""
+class Workload:
+    """The demo's workload: its orders, its clients and the responses they received."""
 
     def __init__(
         self, servers: ServerProcesses, random: Random, orders: int, timeout: float
@@ -247,12 +268,12 @@ class Shop:
         self._servers = servers
         self._timeout = timeout
         self._orders = _make_orders(random, orders)
-        # An order takes five of every third sku on average.
-        self._opening = {sku: orders if sku in _SCARCE else 3 * orders for sku in _GOODS}
+        # On average, an order contains a third of the SKUs, with five units of each.
+        self._opening = {sku: orders if sku in _SCARCE else 3 * orders for sku in _ITEMS}
         self._half = orders // 2
-        self._answers: list[tuple[int, str, bool]] = []
-        """(seq, reference, accepted), as the callers heard it."""
-        self._answered_at: list[float] = []
+        self._responses: list[tuple[int, str, bool]] = []
+        """The (seq, reference, accepted) of each response that a caller received."""
+        self._response_times: list[float] = []
         self._failures: list[str] = []
         self.tills = 3
         self.callers = self.tills * _CALLERS_PER_TILL
@@ -260,12 +281,12 @@ class Shop:
     async def open(self) -> None:
         """Receive the opening stock."""
         async with self._servers.client("stockroom") as inventory:
-            for sku, name in _GOODS.items():
+            for sku, name in _ITEMS.items():
                 await inventory.put_item(sku, name=name, timeout=self._timeout)
             await inventory.receive(self._opening, reference="opening", timeout=self._timeout)
 
     async def sell(self, killer: Killer) -> None:
-        """Every order once. The second half waits until the leader is killed."""
+        """Submit every order once, holding back the second half until the leader is killed."""
         import anyio
 
         near, half, killed = anyio.Event(), anyio.Event(), anyio.Event()
@@ -294,45 +315,45 @@ class Shop:
     async def _order(self, client: InventoryClient, reference: str, lines: dict[str, int]) -> None:
         try:
             receipt = await client.purchase(lines, reference=reference, timeout=self._timeout)
-            self._answers.append((receipt.seq, reference, True))
-        except InsufficientStock as refusal:
-            self._answers.append((refusal.seq or 0, reference, False))
+            self._responses.append((receipt.seq, reference, True))
+        except InsufficientStock as rejection:
+            self._responses.append((rejection.seq or 0, reference, False))
         except DistinvError as error:
-            self._failures.append(f"order {reference} ended in {error.code}: {error}")
+            self._failures.append(f"order {reference} failed with {error.code}: {error}")
             return
-        self._answered_at.append(time.perf_counter())
+        self._response_times.append(time.perf_counter())
 
-    # --- the verdict --------------------------------------------------------------------------
+    # --- verification -------------------------------------------------------------------------
 
-    async def judge(self, statuses: tuple[ServerStatus, ...]) -> list[str]:
-        """What is wrong, in words; nothing, it is hoped."""
+    async def verify(self, statuses: tuple[ServerStatus, ...]) -> list[str]:
+        """Return a description of each inconsistency found."""
         stock, problems = self._replay()
         problems = self._failures + problems
         for status in statuses:
             if status.digest != _digest(stock):
-                problems.append(f"{status.name} has other stock than the answers tell of")
+                problems.append(f"the stock on {status.name} does not match the responses")
         if len({(status.seq, status.state_digest) for status in statuses}) != 1:
             problems.append("the servers are not in the same state")
         return problems + await self._read_ledger()
 
     def _replay(self) -> tuple[dict[str, int], list[str]]:
         stock, problems = dict(self._opening), []
-        seqs = [seq for seq, _, _ in self._answers]
+        seqs = [seq for seq, _, _ in self._responses]
         if len(seqs) != len(set(seqs)):
             problems.append("two orders were given the same seq")
-        for _, reference, accepted in sorted(self._answers):
+        for _, reference, accepted in sorted(self._responses):
             lines = self._orders[reference]
             enough = all(stock[sku] >= quantity for sku, quantity in lines.items())
             if enough != accepted:
-                problems.append(f"order {reference} was answered wrongly")
+                problems.append(f"order {reference} received the wrong response")
             if accepted:
                 for sku, quantity in lines.items():
                     stock[sku] -= quantity
         return stock, problems
 
     async def _read_ledger(self) -> list[str]:
-        """Every accepted order is in the ledger once, under the seq its caller was told."""
-        told = {reference: seq for seq, reference, accepted in self._answers if accepted}
+        """Check that the ledger has each accepted order once, at the seq that its caller got."""
+        acknowledged = {reference: seq for seq, reference, accepted in self._responses if accepted}
         found: dict[str, set[int]] = {}
         async with self._servers.client("auditor") as inventory:
             after = None
@@ -346,15 +367,15 @@ class Shop:
                     break
         wrong = {
             reference
-            for reference in told.keys() | found.keys()
-            if found.get(reference) != {told.get(reference)}
+            for reference in acknowledged.keys() | found.keys()
+            if found.get(reference) != {acknowledged.get(reference)}
         }
-        return [f"the ledger tells order {reference} otherwise" for reference in sorted(wrong)]
+        return [f"the ledger disagrees about order {reference}" for reference in sorted(wrong)]
 
     def report(self, statuses: tuple[ServerStatus, ...], problems: list[str]) -> dict[str, Any]:
-        times = self._answered_at
+        times = self._response_times
         gaps = [later - earlier for earlier, later in pairwise(times)]
-        accepted = sum(accepted for _, _, accepted in self._answers)
+        accepted = sum(accepted for _, _, accepted in self._responses)
         return {
             "verdict": "wrong" if problems else "ok",
             "problems": problems,
@@ -365,22 +386,22 @@ class Shop:
             ],
             "orders": len(self._orders),
             "accepted": accepted,
-            "refused": len(self._answers) - accepted,
+            "refused": len(self._responses) - accepted,
             "write_gap_ms_max": round(1_000 * max(gaps, default=0.0), 1),
         }
 
 
 def _make_orders(random: Random, count: int) -> dict[str, dict[str, int]]:
-    """One to three lines each, of one to nine pieces, by their reference."""
+    """Return random orders by reference, each with 1 to 3 lines of 1 to 9 units."""
     orders = {}
     for number in range(1, count + 1):
-        lines = random.sample(tuple(_GOODS), random.randint(1, 3))
+        lines = random.sample(tuple(_ITEMS), random.randint(1, 3))
         orders[f"order-{number}"] = {sku: random.randint(1, 9) for sku in lines}
     return orders
 
 
 def _digest(stock: dict[str, int]) -> str:
-    """The inventory digest, as its definition says."""
+    """Compute the inventory digest independently, from its definition."""
     rows = sorted([sku, on_hand] for sku, on_hand in stock.items() if on_hand)
     return sha256(json.dumps(rows).encode()).hexdigest()[:16]
 
@@ -392,8 +413,8 @@ def _print_report(report: dict[str, Any]) -> None:
         [(each["name"], each["role"], each["seq"], each["digest"]) for each in report["servers"]],
     )
     say(
-        f"{report['accepted']} orders sold, {report['refused']} refused for want of stock; "
-        f"{report['leader_kills']} {who} killed, no answer for at most "
+        f"{report['accepted']} orders sold, {report['refused']} rejected for insufficient stock; "
+        f"{report['leader_kills']} {who} killed, longest gap between responses "
         f"{report['write_gap_ms_max']:.0f} ms"
     )
     for problem in report["problems"]:

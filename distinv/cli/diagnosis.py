@@ -1,4 +1,4 @@
-"""What the servers' answers, and what else was heard, say about a cluster: in plain words."""
+"""Diagnosis of a cluster from status replies and network observations, for `distinv doctor`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import frozen
 
-from distinv.cli.beacon_listener import Heard, HeardServer
+from distinv.cli.beacon_listener import Observations, SeenServer
 from distinv.cli.status import describe_key
 from distinv.client.status import cluster_status, keys_in_use, low_disk, other_limits, put_back
 from distinv.config import SECOND
@@ -18,12 +18,12 @@ from distinv.wire.messages import StatusReply
 
 @frozen
 class Finding:
-    """One line, and whether anybody has to do anything about it."""
+    """One line of the diagnosis. `good` is false if it needs the operator's attention."""
 
     good: bool
     text: str
     mark: str
-    """What stands before it."""
+    """Marker printed before the text."""
 
 
 def good(text: str) -> Finding:
@@ -34,216 +34,248 @@ def bad(text: str) -> Finding:
     return Finding(False, text, "!!")
 
 
-def by_the_way(text: str) -> Finding:
-    """Nothing of this cluster's, perhaps; or the reason of what is wrong with it."""
+def note(text: str) -> Finding:
+    """Return an informational finding, which may be irrelevant or may explain a problem."""
     return Finding(True, text, "--")
 
 
-NOTHING = Heard()
-_HOW_TO_PUT_BACK = (
-    "Start a server with an empty directory instead; a whole cluster comes back by distinv "
-    "restore. The directory outdated-… can go when nobody needs it"
+NO_OBSERVATIONS = Observations()
+_ROLLBACK_ADVICE = (
+    "Instead of rolling back a disk, start the server with an empty directory, or use `distinv "
+    "restore` for a whole cluster. You can delete the outdated-… directory once it is no longer "
+    "needed"
 )
 CLOCKS_DIFFER_US = 15 * SECOND
-"""Servers may differ by a third of it (`Timing.max_clock_skew_us`), and answer one by one."""
+"""Clock difference at which a problem is reported.
+
+This is three times the permitted skew (`Timing.max_clock_skew_us`), because the servers reply at
+different times.
+"""
 
 
-def diagnose(cluster: str, replies: Sequence[StatusReply], heard: Heard = NOTHING) -> list[Finding]:
-    """From what all servers answered that answered; what matters most comes first."""
+def diagnose(
+    cluster: str, replies: Sequence[StatusReply], seen: Observations = NO_OBSERVATIONS
+) -> list[Finding]:
+    """Return the findings for a cluster, most important first."""
     members = [reply for reply in replies if reply.role != "blank"]
     if not replies:
-        found = _nobody(cluster, heard)
+        found = _no_response(cluster, seen)
     elif any(reply.log for reply in replies):
-        found = _on_shared_log(cluster, replies, heard)
+        found = _on_shared_log(cluster, replies, seen)
     elif not members:
-        found = [_unborn(cluster, replies, heard)]
+        found = [_not_bootstrapped(cluster, replies, seen)]
     else:
         best = max(members, key=lambda reply: (reply.ballot, reply.last_index))
         blank = [reply.name for reply in replies if reply.role == "blank"]
-        anew = _begun_anew(best, replies)
+        wiped = _wiped_voters(best, replies)
         found = [
-            _leader(best, members, anew),
-            *_missing(best, members, anew),
-            *_replicas(best, members),
+            _leader(best, members, wiped),
+            *_missing(best, members, wiped),
+            *_learners(best, members),
         ]
         found += [_joining(blank)] if blank else []
         found += _clocks(members)
-        found += _namesakes(cluster, best.cluster_id, heard)
+        found += _duplicate_clusters(cluster, best.cluster_id, seen)
     found += map(bad, low_disk(replies))
     found += _other_limits(replies)
-    found += [by_the_way(f"{each}. {_HOW_TO_PUT_BACK}") for each in put_back(replies)]
+    found += [note(f"{each}. {_ROLLBACK_ADVICE}") for each in put_back(replies)]
     found += _several_keys(replies)
-    found += _duplicates(heard)
-    found += _other_keys(heard, blamed=not replies)
-    found += _other_versions(cluster, heard)
+    found += _duplicates(seen)
+    found += _other_keys(seen, blamed=not replies)
+    found += _other_versions(cluster, seen)
     return found
 
 
-# --- nobody answers -------------------------------------------------------------------------------
+# --- no server responds ---------------------------------------------------------------------------
 
 
-def _nobody(cluster: str, heard: Heard) -> list[Finding]:
-    silent = [each for each in heard.servers if each.cluster == cluster]
+def _no_response(cluster: str, seen: Observations) -> list[Finding]:
+    silent = [each for each in seen.servers if each.cluster == cluster]
     if silent:
         names = _list(_at(each) for each in silent)
         return [
             bad(
-                f"heard of the cluster {cluster!r}, but no answer comes from: {names}. Does a "
-                "firewall let UDP through in one direction only?"
+                f"servers of cluster {cluster!r} send beacons but do not respond: {names}. Check "
+                "whether a firewall blocks UDP in one direction"
             )
         ]
-    found = [bad(f"no server of the cluster {cluster!r} answers")]
-    if heard.asked:
-        known = [each.address for each in heard.notices]
-        return [*found, *(_asked(each, heard) for each in heard.asked if each not in known)]
-    others = _other_clusters(cluster, heard)
+    found = [bad(f"no server of cluster {cluster!r} responds")]
+    if seen.given:
+        known = [each.address for each in seen.notices]
+        return [
+            *found,
+            *(_unresponsive_address(each, seen) for each in seen.given if each not in known),
+        ]
+    others = _other_clusters(cluster, seen)
     if others:
-        found.append(bad(f"other clusters are heard: {others}. Is the name right?"))
-    if heard.deaf:
-        found.append(bad(f"who announces itself cannot be heard: {heard.deaf}"))
-    if not (others or heard.deaf or _wrong_keys(heard)):
-        found.append(bad(_where_to_look(heard)))
+        found.append(bad(f"found other clusters: {others}. Check the cluster name"))
+    if seen.listen_error:
+        found.append(bad(f"cannot listen for beacons: {seen.listen_error}"))
+    if not (others or seen.listen_error or _wrong_keys(seen)):
+        found.append(bad(_discovery_advice(seen)))
     return found
 
 
-def _asked(address: Address, heard: Heard) -> Finding:
-    where = _place(address)
-    if address in heard.refused:
-        return bad(f"nobody listens at {where}: is the port right, and does the server run?")
+def _unresponsive_address(address: Address, seen: Observations) -> Finding:
+    where = _host_port(address)
+    if address in seen.closed:
+        return bad(
+            f"nothing is listening at {where}. Check the port, and that the server is running"
+        )
     return bad(
-        f"{where} says nothing. Is the machine up, and is it a server of this cluster? Does a "
-        "firewall let UDP through?"
+        f"no response from {where}. Check that the machine is up, that the server belongs to "
+        "this cluster, and that no firewall blocks UDP"
     )
 
 
-def _where_to_look(heard: Heard) -> str:
-    port = f"the beacon port {heard.beacon_port}"
-    if heard.here_only:
+def _discovery_advice(seen: Observations) -> str:
+    port = f"beacon port {seen.beacon_port}"
+    if seen.local_only:
         return (
-            "nothing is heard on this machine. Does a server run here (distinv serve), with "
-            f"{port}? Servers on other machines are looked for with the cluster's key only: "
-            "--key FILE (or --insecure)"
+            "no beacons received on this machine. Check that `distinv serve` is running here "
+            f"with {port}. To find servers on other machines, pass the cluster key with --key "
+            "FILE (or use --insecure)"
         )
     return (
-        "nothing is heard at all. Does a server run (distinv serve)? On this network, with "
-        f"{port}? Does a firewall let UDP through? Where broadcasts do not pass, name a server: "
+        "no beacons received. Check that `distinv serve` is running on this network with "
+        f"{port}, and that no firewall blocks UDP. If the network drops broadcasts, use "
         "--servers HOST:PORT"
     )
 
 
-def _other_clusters(cluster: str, heard: Heard) -> str:
+def _other_clusters(cluster: str, seen: Observations) -> str:
     names: dict[str, list[str]] = {}
-    for each in heard.servers:
+    for each in seen.servers:
         if each.cluster != cluster:
             names.setdefault(each.cluster, []).append(_at(each))
     return "; ".join(f"{name!r} ({_list(servers)})" for name, servers in sorted(names.items()))
 
 
-# --- the cluster ----------------------------------------------------------------------------------
+# --- cluster health -------------------------------------------------------------------------------
 
 
-def _on_shared_log(cluster: str, replies: Sequence[StatusReply], heard: Heard) -> list[Finding]:
+def _on_shared_log(
+    cluster: str, replies: Sequence[StatusReply], seen: Observations
+) -> list[Finding]:
     relays = [reply for reply in replies if reply.log is not None]
     status = cluster_status(relays, {})
     serving = _list(each.name for each in status.servers if each.role == "relay")
-    found = [good(f"serving from {status.log}: {serving}") if serving else bad("no server serves")]
-    found += [bad(f"{line}. Does the service run?") for line in status.log_problems]
+    found = [
+        good(f"serving from {status.log}: {serving}") if serving else bad("no server is serving")
+    ]
+    found += [bad(f"{line}. Check that the log service is running") for line in status.log_problems]
     for reply in replies:
         if reply.log is None:
             found.append(bad(f"{reply.name} was started without --log, and cannot join"))
         elif reply.role == "waiting" and not reply.log.problem:
-            found.append(bad(f"{reply.name} is catching up; if this lasts, see its log and disk"))
+            found.append(
+                bad(f"{reply.name} is catching up; if this persists, check its log and disk")
+            )
     if gone := _list(each.name for each in status.servers if each.role == "unreachable"):
-        found.append(by_the_way(f"not reached, and not needed to go on: {gone}"))
-    found += [bad(f"{line}: stop the servers on the copy") for line in status.forks]
-    found += _namesakes(cluster, status.cluster_id, heard) if status.cluster_id else []
-    found += map(by_the_way, status.log_warnings)
+        found.append(note(f"unreachable servers (the cluster works without them): {gone}"))
+    found += [bad(f"{line}: stop the servers that use the copy") for line in status.forks]
+    found += _duplicate_clusters(cluster, status.cluster_id, seen) if status.cluster_id else []
+    found += map(note, status.log_warnings)
     relays.sort(key=lambda reply: reply.clock_us)
     slow, fast = relays[0], relays[-1]
     if (apart_us := fast.clock_us - slow.clock_us) > CLOCKS_DIFFER_US:
-        text = f"the clock of {fast.name} is {_lasting(apart_us)} ahead of that of {slow.name}"
-        found.append(bad(f"{text}: set the wrong one right (NTP)"))
+        text = (
+            f"the clock on {fast.name} is {_duration(apart_us)} ahead of the clock on {slow.name}"
+        )
+        found.append(bad(f"{text}: synchronize the clocks with NTP"))
     return found
 
 
-def _unborn(cluster: str, replies: Sequence[StatusReply], heard: Heard) -> Finding:
+def _not_bootstrapped(cluster: str, replies: Sequence[StatusReply], seen: Observations) -> Finding:
     names = sorted(reply.name for reply in replies)
     ids = {reply.node for reply in replies}
-    expected = sorted({each.expect for each in heard.servers if each.node in ids})
-    text = f"the cluster {cluster!r} is not born yet. Found so far: {_list(names)}"
+    expected = sorted({each.expect for each in seen.servers if each.node in ids})
+    text = f"cluster {cluster!r} is not bootstrapped yet. Servers found so far: {_list(names)}"
     if len(expected) > 1:
-        numbers = " or ".join(str(each or "as many as are there") for each in expected)
-        return bad(f"{text}. They wait for {numbers}: start all with the same --expect")
+        numbers = ", ".join(str(each or "unset") for each in expected)
+        return bad(
+            f"{text}. They disagree about --expect ({numbers}): start them all with the same value"
+        )
     if expected and expected[0] > len(names):
-        return bad(f"{text}. They wait for {expected[0]} servers (--expect): start the others")
+        return bad(
+            f"{text}. They expect {expected[0]} servers (--expect): start the remaining ones"
+        )
     if expected and expected[0] and expected[0] < len(names):
         return bad(
-            f"{text}. They wait for {expected[0]} (--expect), and no more: start all with the "
-            "number that there is"
+            f"{text}. They expect only {expected[0]}: restart them with --expect set to the "
+            "actual number of servers"
         )
-    return bad(f"{text}. It takes seconds; if this lasts, see their logs: do they hear each other?")
+    return bad(
+        f"{text}. Bootstrapping takes seconds; if this persists, check their logs and that they "
+        "can reach each other"
+    )
 
 
-def _begun_anew(best: StatusReply, replies: Sequence[StatusReply]) -> list[str]:
-    """Voters that do not answer, though new servers of their names do: their data is gone, as is
-    that of a container without a volume."""
+def _wiped_voters(best: StatusReply, replies: Sequence[StatusReply]) -> list[str]:
+    """Return the names of missing voters for which a new server with the same name responds.
+
+    These voters have lost their data, like a container without a volume.
+    """
     voters = {each.node: each.name for each in best.servers if each.votes}
     answering = {reply.node for reply in replies}
     new = {reply.name for reply in replies if reply.node not in voters}
     return [name for node, name in voters.items() if node not in answering and name in new]
 
 
-def _leader(best: StatusReply, members: Sequence[StatusReply], anew: Sequence[str]) -> Finding:
+def _leader(best: StatusReply, members: Sequence[StatusReply], wiped: Sequence[str]) -> Finding:
     voters = {each.node: each.name for each in best.servers if each.votes}
     needed = len(voters) // 2 + 1
     leaders = [reply for reply in members if reply.role == "leader"]
     if leaders:
         newest = max(leaders, key=lambda reply: reply.ballot)
-        return good(f"{newest.name} leads in term {newest.ballot.term}; voters: {len(voters)}")
+        return good(
+            f"{newest.name} is the leader in term {newest.ballot.term}; voters: {len(voters)}"
+        )
     followed = [reply for reply in members if reply.leader and not reply.no_quorum_us]
-    if followed:  # one is enough: a leader that no majority hears gives up within a second
-        return _led_from_afar(best, followed)
+    # One follower is enough evidence: a leader without a majority steps down within a second.
+    if followed:
+        return _unreachable_leader(best, followed)
     answering = {reply.node for reply in members}
     here = [name for node, name in voters.items() if node in answering]
     gone = [name for node, name in voters.items() if node not in answering]
     since = max((reply.no_quorum_us for reply in members), default=0)
-    lasting = f" (for {since // SECOND} s now)" if since >= SECOND else ""
-    votes = f"nobody leads{lasting}: {needed} of {len(voters)} votes are needed, and there are "
+    lasting = f" for {since // SECOND} s" if since >= SECOND else ""
+    votes = f"no leader{lasting}: {needed} of {len(voters)} votes needed, available: "
     if len(here) >= needed:
         return bad(
-            f"{votes}{len(here)}. An election takes less than a second; if this lasts, do "
-            f"{_list(here)} hear each other, and do their disks work? See their logs"
+            f"{votes}{len(here)}. An election takes less than a second; if this persists, check "
+            f"the logs and disks of {_list(here)}, and that they can reach each other"
         )
     text = f"{votes}{len(here)} ({_list(here) or 'none'})"
-    away = [name for name in gone if name not in anew]
+    away = [name for name in gone if name not in wiped]
     if away:
-        text += f". Start again: {_list(away)}"
-    if anew:
+        text += f". Restart these servers: {_list(away)}"
+    if wiped:
         text += (
-            f". Without their old data, and so without their votes: {_list(anew)}. If the old data "
-            "directories are left, start them with those"
+            f". These servers lost their data and their votes: {_list(wiped)}. If their old data "
+            "directories still exist, restart them with those directories"
         )
     return bad(
-        f"{text}. If too many are lost for good: distinv recover, on the server that has come "
-        "farthest"
+        f"{text}. If too many servers are permanently lost, run `distinv recover` on the most "
+        "up-to-date one"
     )
 
 
-def _led_from_afar(best: StatusReply, followed: Sequence[StatusReply]) -> Finding:
+def _unreachable_leader(best: StatusReply, followed: Sequence[StatusReply]) -> Finding:
     newest = max(followed, key=lambda reply: reply.ballot)
     infos = {each.node: each for each in best.servers}
     info = infos.get(newest.leader)
     name = f"{newest.leader:016x}" if info is None else info.name
-    where = "" if info is None or info.address is None else f" at {_place(info.address)}"
+    where = "" if info is None or info.address is None else f" at {_host_port(info.address)}"
     return bad(
-        f"{name} leads in term {newest.ballot.term}, according to "
-        f"{_list(each.name for each in followed)}, and does not answer here. Does this machine "
-        f"reach it{where}?"
+        f"{name} is the leader in term {newest.ballot.term} according to "
+        f"{_list(each.name for each in followed)}, but does not respond. Check that this machine "
+        f"can reach it{where}"
     )
 
 
 def _missing(
-    best: StatusReply, members: Sequence[StatusReply], anew: Sequence[str]
+    best: StatusReply, members: Sequence[StatusReply], wiped: Sequence[str]
 ) -> list[Finding]:
     here = {reply.node for reply in members}
     missing = [
@@ -251,20 +283,21 @@ def _missing(
         for each in best.servers
         if each.votes and (each.node not in here or each.role == "unreachable")
     ]
-    found = [bad(f"{name} votes and is not reached") for name in missing if name not in anew]
-    if anew and any(reply.role == "leader" for reply in members):
+    found = [bad(f"voter {name} is unreachable") for name in missing if name not in wiped]
+    if wiped and any(reply.role == "leader" for reply in members):
         found.append(
             bad(
-                f"back without their old data, as new servers: {_list(anew)}. They get the votes "
-                "of the old ones by themselves, in seconds, or in ten minutes if several servers "
-                "have one name. Does the data directory lie on a volume that lasts?"
+                f"these servers lost their data and rejoined as new servers: {_list(wiped)}. They "
+                "automatically replace the old voters within seconds, or after ten minutes if "
+                "several servers share a name. Check that the data directory is on a persistent "
+                "volume"
             )
         )
     return found
 
 
-def _replicas(best: StatusReply, members: Sequence[StatusReply]) -> list[Finding]:
-    """Servers that have the log and do not vote are no fault."""
+def _learners(best: StatusReply, members: Sequence[StatusReply]) -> list[Finding]:
+    """Report the learners. Having learners is not a problem, even if they are unreachable."""
     here = {reply.node for reply in members}
     rest = [each for each in best.servers if not each.votes]
     learners = [each.name for each in rest if each.role == "learner" and each.node in here]
@@ -272,25 +305,28 @@ def _replicas(best: StatusReply, members: Sequence[StatusReply]) -> list[Finding
     found = []
     if learners:
         found.append(
-            good(f"copies without a vote (voters are odd in number, at most 5): {_list(learners)}")
+            good(f"learners (a cluster has an odd number of voters, at most 5): {_list(learners)}")
         )
     if gone:
-        found.append(by_the_way(f"copies without a vote that are not reached: {_list(gone)}"))
+        found.append(note(f"unreachable learners: {_list(gone)}"))
     return found
 
 
 def _joining(blank: Sequence[str]) -> Finding:
     return bad(
-        f"in reach of the cluster, but without its data: {_list(blank)}. It takes seconds, once "
-        "there is a leader; if this lasts, see their logs"
+        f"these servers have not joined the cluster yet: {_list(blank)}. Joining takes seconds "
+        "once there is a leader; if this persists, check their logs"
     )
 
 
-# --- time -----------------------------------------------------------------------------------------
+# --- clocks ---------------------------------------------------------------------------------------
 
 
 def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
-    """By what the leader writes into the log, and by its clock. All were asked within seconds."""
+    """Compare the leader's clock with the log time and with the other servers' clocks.
+
+    All replies were collected within a few seconds of each other.
+    """
     leaders = [each for each in members if each.role == "leader" and each.clock_us]
     if not leaders:
         return []
@@ -300,17 +336,18 @@ def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
     if ahead_us > CLOCKS_DIFFER_US:
         found.append(
             bad(
-                f"the cluster's time is {_lasting(ahead_us)} ahead of the clock of {leader.name}: "
-                "a clock was wrong, or is. If the clocks are right now, nothing is to be done: the "
-                "time goes on a tenth slower until they meet, and reservations last a tenth longer"
+                f"the cluster time is {_duration(ahead_us)} ahead of the clock on {leader.name}: "
+                "a clock is or was wrong. If the clocks are correct now, no action is needed. "
+                "Cluster time runs 10% slower until the clocks catch up, so reservations last "
+                "10% longer"
             )
         )
     elif ahead_us < -CLOCKS_DIFFER_US:
         found.append(
             bad(
-                f"the cluster's time goes on without the clock of {leader.name}, which has jumped "
-                "in the last minute, or which no majority shares: reservations may last longer. "
-                "Set the servers' clocks right (NTP)"
+                f"the cluster time is not following the clock on {leader.name}, which jumped in "
+                "the last minute or disagrees with the majority. Reservations may last longer. "
+                "Synchronize the clocks with NTP"
             )
         )
     for each in members:
@@ -319,15 +356,15 @@ def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
             where = "ahead of" if off_us > 0 else "behind"
             found.append(
                 bad(
-                    f"the clock of {each.name} is {_lasting(abs(off_us))} {where} that of "
-                    f"{leader.name}: set the wrong one right (NTP)"
+                    f"the clock on {each.name} is {_duration(abs(off_us))} {where} the clock on "
+                    f"{leader.name}: synchronize the clocks with NTP"
                 )
             )
     return found
 
 
-def _lasting(us: int) -> str:
-    """Roughly."""
+def _duration(us: int) -> str:
+    """Format a duration, rounded to a convenient unit."""
     seconds = us // SECOND
     for unit, name in ((86_400, "days"), (3_600, "h"), (60, "min")):
         if seconds >= 2 * unit:
@@ -335,22 +372,22 @@ def _lasting(us: int) -> str:
     return f"{seconds} s"
 
 
-# --- what does not belong there -------------------------------------------------------------------
+# --- conflicts and mismatches ---------------------------------------------------------------------
 
 
-def _namesakes(cluster: str, cluster_id: int, heard: Heard) -> list[Finding]:
-    """Two clusters of one name never merge."""
+def _duplicate_clusters(cluster: str, cluster_id: int, seen: Observations) -> list[Finding]:
+    """Report other clusters with the same name. Such clusters never merge."""
     others: dict[str, list[str]] = {}
-    for each in heard.servers:
+    for each in seen.servers:
         if each.cluster == cluster and each.cluster_id not in (0, cluster_id):
             others.setdefault(f" ({each.cluster_id:016x})", []).append(_at(each))
-    noticed = [_place(each.address) for each in heard.notices if each.kind == "foreign_cluster"]
+    noticed = [_host_port(each.address) for each in seen.notices if each.kind == "foreign_cluster"]
     if noticed and not others:
         others[""] = noticed
     return [
         bad(
-            f"another cluster is also named {cluster!r}{which}: {_list(servers)}. The two never "
-            "merge: see docs/operations.md, two clusters of one name"
+            f"another cluster is also named {cluster!r}{which}: {_list(servers)}. The two will "
+            "never merge; see docs/operations.md"
         )
         for which, servers in sorted(others.items())
     ]
@@ -362,7 +399,7 @@ def _other_limits(replies: Sequence[StatusReply]) -> list[Finding]:
     newest = max(replies, key=lambda reply: (reply.ballot, reply.role == "leader", reply.commit))
     return [
         bad(
-            f"{each}. Give all servers the same limits, and start that one again: see "
+            f"{each}. Give all servers the same limits and restart the one that differs; see "
             "docs/configuration.md"
         )
         for each in other_limits(newest, replies)
@@ -370,75 +407,75 @@ def _other_limits(replies: Sequence[StatusReply]) -> list[Finding]:
 
 
 def _several_keys(replies: Sequence[StatusReply]) -> list[Finding]:
-    """The cluster key is being changed, or somebody has forgotten to end that."""
+    """Report a key rotation that is in progress or was never finished."""
     keys = keys_in_use(replies)
     if len(keys) < 2:
         return []
     said = ". ".join([describe_key(key) for key in keys])
-    return [by_the_way(f"servers understand several cluster keys. {said}")]
+    return [note(f"the servers accept several cluster keys. {said}")]
 
 
-def _duplicates(heard: Heard) -> list[Finding]:
-    """One id in two places: a data directory was copied."""
+def _duplicates(seen: Observations) -> list[Finding]:
+    """Report a server id seen at two addresses, which indicates a copied data directory."""
     found = [
-        f"two processes have the identity of {runs[0].name}: "
-        f"{_list(sorted(_place(run.address) for run in runs))}"
-        for runs in heard.runs()
+        f"two processes have the server id of {runs[0].name}: "
+        f"{_list(sorted(_host_port(run.address) for run in runs))}"
+        for runs in seen.duplicates()
     ]
-    noticed = [_place(each.address) for each in heard.notices if each.kind == "same_id"]
+    noticed = [_host_port(each.address) for each in seen.notices if each.kind == "same_id"]
     if noticed and not found:
-        found = [f"two processes have one identity, one of them at {_list(sorted(noticed))}"]
+        found = [f"two processes have the same server id; one is at {_list(sorted(noticed))}"]
     return [
         bad(
-            f"{each}. Was a data directory copied? The newer one stops when the two hear each "
-            "other; if this lasts, stop one: see docs/operations.md, a copied data directory"
+            f"{each}. Was a data directory copied? The newer process stops once the two can "
+            "reach each other; if this persists, stop one of them (see docs/operations.md)"
         )
         for each in found
     ]
 
 
-def _other_keys(heard: Heard, *, blamed: bool) -> list[Finding]:
-    """Of somebody else's cluster, or the reason of the trouble."""
-    keys = _wrong_keys(heard)
+def _other_keys(seen: Observations, *, blamed: bool) -> list[Finding]:
+    """Report servers that use a different key: as a problem if `blamed`, otherwise as a note."""
+    keys = _wrong_keys(seen)
     if not keys:
         return []
-    places = "; ".join(f"{_place(each.address)}: {each.detail}" for each in keys)
+    places = "; ".join(f"{_host_port(each.address)}: {each.detail}" for each in keys)
     text = (
-        f"heard with another key: {places}. Whoever is to be of one cluster needs the same "
-        "--key FILE (or DISTINV_KEY)"
+        f"servers with a different key: {places}. All servers and clients of a cluster need the "
+        "same --key FILE (or DISTINV_KEY)"
     )
-    return [bad(text) if blamed else by_the_way(text)]
+    return [bad(text) if blamed else note(text)]
 
 
-def _other_versions(cluster: str, heard: Heard) -> list[Finding]:
+def _other_versions(cluster: str, seen: Observations) -> list[Finding]:
     versions = {
-        _place(each.address): each.detail
-        for each in heard.notices
+        _host_port(each.address): each.detail
+        for each in seen.notices
         if each.kind == "version_mismatch"
     }
-    for each in heard.servers:
+    for each in seen.servers:
         if each.cluster == cluster and not common_protocol(each.speaks, SPEAKS):
-            versions[_place(each.address)] = mismatch(each.speaks, SPEAKS)
+            versions[_host_port(each.address)] = mismatch(each.speaks, SPEAKS)
     return [
-        bad(f"no common version of the protocol with {where}: {detail}. Upgrade the older one")
+        bad(f"no protocol version in common with {where}: {detail}. Upgrade the older side")
         for where, detail in sorted(versions.items())
     ]
 
 
-def _wrong_keys(heard: Heard) -> list[Notice]:
-    """One for each place: a process at one address has one key."""
-    found = {each.address: each for each in heard.notices if each.kind == "wrong_key"}
+def _wrong_keys(seen: Observations) -> list[Notice]:
+    """Return one wrong-key notice per address."""
+    found = {each.address: each for each in seen.notices if each.kind == "wrong_key"}
     return [found[address] for address in sorted(found)]
 
 
-# --- words ----------------------------------------------------------------------------------------
+# --- formatting -----------------------------------------------------------------------------------
 
 
-def _at(server: HeardServer) -> str:
-    return f"{server.name} at {_place(server.address)}"
+def _at(server: SeenServer) -> str:
+    return f"{server.name} at {_host_port(server.address)}"
 
 
-def _place(address: Address) -> str:
+def _host_port(address: Address) -> str:
     return f"{address[0]}:{address[1]}"
 
 

@@ -1,4 +1,4 @@
-"""`distinv import` and `distinv export`: files in and out."""
+"""`distinv import` and `distinv export`."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Literal
 
-from distinv.cli.mapping import add_mapping, columns_of, keep_columns
+from distinv.cli.mapping import add_mapping, columns_of, save_mapping
 from distinv.cli.options import Commands, add_client, add_partitions, with_client
-from distinv.cli.output import print_json, print_table, say, show_lines, shown
-from distinv.cli.problems import DONE, REFUSED
+from distinv.cli.output import print_json, print_table, sanitize, say, show_lines
+from distinv.cli.problems import DONE, REJECTED
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -23,41 +23,48 @@ _SHOWN = 20
 def add_to(commands: Commands) -> None:
     reading = commands.add_parser(
         "import",
-        help="apply a file: items, goods received, corrections, stock as counted, orders",
-        description="Apply the rows of FILE: CSV, a spreadsheet, or JSON. It is looked through "
-        "first; what is wrong is told by its line.",
+        help="import items, stock or orders from a file",
+        description="Import the rows of a CSV, spreadsheet or JSON file. The whole file is "
+        "validated first, and errors are reported with their line numbers.",
     )
-    reading.add_argument("file", metavar="FILE")
+    reading.add_argument("file", metavar="FILE", help="file to import")
     reading.add_argument(
         "--kind",
         choices=("items", "receive", "adjust", "set", "orders"),
         required=True,
-        help="what its rows are",
+        help="type of the rows: items, goods received, adjustments, on-hand quantities, or orders",
     )
     add_reading(reading)
     reading.add_argument(
         "--create",
         action=argparse.BooleanOptionalAction,
-        help="for items and set: create everything new, or nothing (unless it looks like a slip)",
+        help="with --kind items or set, create all unknown items and locations, or none "
+        "(default: create those that do not look like typos)",
     )
     writing = commands.add_parser(
         "export",
-        help="write all stock, or all items, to a file",
-        description="Write the stock of one moment to FILE. Equal stock makes equal files; "
-        "`distinv import --kind set` reads them.",
+        help="export all stock or all items to a file",
+        description="Write a consistent snapshot of the stock to FILE. Identical stock produces "
+        "identical files, which `distinv import --kind set` can read.",
     )
-    writing.add_argument("file", metavar="FILE")
-    writing.add_argument("--what", choices=("levels", "items"), default="levels", help="(levels)")
+    writing.add_argument("file", metavar="FILE", help="file to write")
     writing.add_argument(
-        "--format", choices=("csv", "jsonl", "xlsx"), help="(by the file's name; else csv)"
+        "--what", choices=("levels", "items"), default="levels", help="data to export"
+    )
+    writing.add_argument(
+        "--format",
+        choices=("csv", "jsonl", "xlsx"),
+        help="file format (default: from the file extension, otherwise csv)",
     )
     writing.add_argument(
         "--for",
         dest="reader",
         choices=("excel",),
-        help="so that a spreadsheet leaves codes as they are, with names beside them",
+        help="add item names, and format codes so that a spreadsheet does not alter them",
     )
-    writing.add_argument("--separator", metavar="CHARACTER", help="between two cells (,)")
+    writing.add_argument(
+        "--separator", metavar="CHARACTER", help="CSV field separator (default: comma)"
+    )
     for parser, run in ((reading, _import), (writing, _export)):
         add_client(parser)
         add_partitions(parser)
@@ -65,50 +72,66 @@ def add_to(commands: Commands) -> None:
 
 
 def add_reading(parser: argparse.ArgumentParser) -> None:
-    """How a file is read, and what happens to its rows: also for `distinv count import`."""
-    group = parser.add_argument_group("how the file is read", "It is found out what is not said.")
+    """Add the options shared by `distinv import` and `distinv count import`."""
+    group = parser.add_argument_group(
+        "file format", "Settings that you omit are detected from the file."
+    )
     group.add_argument(
         "--format",
         choices=("csv", "json", "jsonl", "xlsx"),
-        help="(by what the file holds, and its name)",
+        help="file format (default: detected from the content and the file name)",
     )
     add_mapping(group)
     group.add_argument(
         "--decimal",
         choices=(".", ","),
-        help="the mark before decimals, where 1,250 may be two things",
+        help="decimal mark, for ambiguous numbers such as 1,250 (default: detected)",
     )
     group.add_argument(
         "--in-units",
         action=argparse.BooleanOptionalAction,
-        help="25 of an item in kg is 25 kg, not 25 of its smallest unit",
+        help="read quantities in the item's unit, so that 25 means 25 kg and not 25 g (default: "
+        "detected)",
     )
-    group.add_argument("--encoding", metavar="NAME", help="such as cp1252 or utf-16")
-    group.add_argument("--separator", metavar="CHARACTER", help="between two cells")
-    group.add_argument("--sheet", metavar="NAME", help="of a spreadsheet")
+    group.add_argument(
+        "--encoding",
+        metavar="NAME",
+        help="text encoding, such as cp1252 or utf-16 (default: detected)",
+    )
+    group.add_argument(
+        "--separator", metavar="CHARACTER", help="CSV field separator (default: detected)"
+    )
+    group.add_argument("--sheet", metavar="NAME", help="worksheet to read (default: detected)")
     parser.add_argument(
-        "--import-id", metavar="ID", help="names the import (by default the file's content does)"
+        "--import-id",
+        metavar="ID",
+        help="id that keeps the import from being applied twice (default: derived from the "
+        "file's content; none with --kind set)",
     )
     parser.add_argument(
-        "--skip-errors", action="store_true", help="leave out what is wrong, and go on"
+        "--skip-errors",
+        action="store_true",
+        help="skip invalid and rejected lines instead of stopping",
     )
     parser.add_argument(
         "--refused",
         metavar="FILE",
-        help="write what is left out to a file, to correct and import it",
+        help="write rejected lines to this file, so that you can correct and import them",
     )
     parser.add_argument(
-        "--dry-run", action="store_true", help="only look what would change, and what be refused"
+        "--dry-run",
+        action="store_true",
+        help="show what would change and what would be rejected, without changing anything",
     )
 
 
 # --- import -----------------------------------------------------------------------------------
 
 
-_CUT_SHORT = "Import the file again, unchanged: what has been applied of it is not applied again."
+_CUT_SHORT = "Import the unchanged file again; lines that were already applied will be skipped."
 _CUT_SHORT_SET = (
-    "Import the file again: it is applied from its first line, and replaces what was sold or "
-    "received meanwhile."
+    "Import the file again. It will be applied from the first line, overwriting any sales or "
+    "receipts since this run."
 )
 
 
@@ -117,10 +140,10 @@ def _import(options: argparse.Namespace) -> int:
 
 
 def run_import(options: argparse.Namespace, **arguments: Any) -> int:
-    """Import the options' file, and tell what became of it."""
-    begins_anew = arguments["kind"] == "set" and options.import_id is None
+    """Import the file named in the options, and print the report."""
+    restarts = arguments["kind"] == "set" and options.import_id is None
     if not options.dry_run:
-        options.cut_short = _CUT_SHORT_SET if begins_anew else _CUT_SHORT
+        options.cut_short = _CUT_SHORT_SET if restarts else _CUT_SHORT
     with _bar(f"importing {options.file}") as progress:
         report: ImportReport = with_client(
             options,
@@ -142,24 +165,24 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
             ),
         )
     if options.remember:
-        keep_columns(options)
+        save_mapping(options)
     if options.json:
         print_json(report)
     else:
-        _show(report, begins_anew=begins_anew)
-    return REFUSED if report.errors else DONE
+        _show(report, restarts=restarts)
+    return REJECTED if report.errors else DONE
 
 
 def _separator_of(options: argparse.Namespace) -> str | None:
-    """`tab` and `\\t` are easier to type than the character."""
+    """Return the separator, accepting `tab` and `\\t` for the tab character."""
     return {"tab": "\t", "\\t": "\t"}.get(options.separator, options.separator)
 
 
-def _show(report: ImportReport, *, begins_anew: bool) -> None:
+def _show(report: ImportReport, *, restarts: bool) -> None:
     for note in report.notes:
         say(f"note: {note}")
     if report.unused_columns:
-        say(f"not needed: {_some(report.unused_columns, len(report.unused_columns))}")
+        say(f"unused columns: {_some(report.unused_columns, len(report.unused_columns))}")
     for what, names, count in (
         ("items", report.new_items, report.new_item_count),
         ("locations", report.new_locations, len(report.new_locations)),
@@ -170,14 +193,14 @@ def _show(report: ImportReport, *, begins_anew: bool) -> None:
         rows = [
             (each.sku, each.location, each.before, each.after) for each in report.largest_changes
         ]
-        title = f"{report.level_change_count} levels change; the largest:"
+        title = f"{report.level_change_count} levels would change; the largest changes:"
         print_table(("sku", "location", "before", "after"), rows, title=title)
     if report.errors:
         errors = [(error.line, error.code, error.message) for error in report.errors[:_SHOWN]]
         print_table(("line", "code", "message"), errors)
         if report.refused > len(errors):
             say(f"… and {report.refused - len(errors)} more")
-    say(_summary(report, begins_anew=begins_anew))
+    say(_summary(report, restarts=restarts))
 
 
 def _some(names: Sequence[str], count: int) -> str:
@@ -185,33 +208,38 @@ def _some(names: Sequence[str], count: int) -> str:
     return few if count <= 5 else f"{few} and {count - 5} more"
 
 
-def _summary(report: ImportReport, *, begins_anew: bool = False) -> str:
-    idle = [f"{report.without_effect} ask for nothing"] if report.without_effect else []
+def _summary(report: ImportReport, *, restarts: bool = False) -> str:
+    idle = [f"{report.without_effect} without effect"] if report.without_effect else []
     if report.dry_run:
-        return ", ".join([f"{report.lines} lines", *idle, f"{report.refused} would be refused"])
+        return ", ".join([f"{report.lines} lines", *idle, f"{report.refused} would be rejected"])
     parts = [f"{report.lines} lines", f"{report.applied} applied", *idle]
     if report.replayed:
-        parts.append(f"{report.replayed} were there from an earlier run")
+        parts.append(f"{report.replayed} already applied by an earlier run")
     if report.refused:
-        parts.append(f"{report.refused} refused")
-    told = ", ".join(parts)
+        parts.append(f"{report.refused} rejected")
+    summary = ", ".join(parts)
     if not report.refused:
         if report.replayed and not report.applied:
-            return f"{told}. To apply them once more, give another --import-id"
-        return told
+            return f"{summary}. To apply them again, use a different --import-id"
+        return summary
     if report.lines == report.applied + report.replayed + report.refused + report.without_effect:
-        return f"{told}: import those in a file of their own"
+        return f"{summary}. Import the rejected lines from a separate file"
     if not report.applied + report.replayed:
-        return f"{told}: stopped. Correct the file, or import it with --skip-errors"
-    if begins_anew:
-        return f"{told}: stopped. Correct the file and import it again, from its first line"
-    # Another file is another import: it would apply again what this one has.
-    return f"{told}: stopped. Import this very file with --skip-errors; it goes on where it was"
+        return f"{summary}; the import stopped. Correct the file, or use --skip-errors"
+    if restarts:
+        return (
+            f"{summary}; the import stopped. Correct the file and import it again; it will be "
+            "applied from the first line"
+        )
+    # A corrected file would count as a new import, and would repeat the lines already applied.
+    return (
+        f"{summary}; the import stopped. To resume it, import the unchanged file with --skip-errors"
+    )
 
 
 @contextmanager
 def _bar(title: str) -> Iterator[Callable[[int, int], object] | None]:
-    """A progress bar on the terminal, beside what is printed; none without rich, or into a file."""
+    """Yield a callback that updates a progress bar, or None without a terminal or rich."""
     if not sys.stderr.isatty():
         yield None
         return
@@ -230,7 +258,7 @@ def _bar(title: str) -> Iterator[Callable[[int, int], object] | None]:
     text = TextColumn("{task.description}", markup=False)
     columns = (text, BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=Console(stderr=True), transient=True) as bar:
-        task = bar.add_task(shown(title, sys.stderr), total=None)
+        task = bar.add_task(sanitize(title, sys.stderr), total=None)
         yield lambda done, lines: bar.update(task, completed=done, total=lines)
 
 
@@ -239,7 +267,10 @@ def _bar(title: str) -> Iterator[Callable[[int, int], object] | None]:
 
 def _export(options: argparse.Namespace) -> int:
     if options.file == "-":
-        raise InvalidRequest("an export is a file, whole or not there at all: give it a name")
+        raise InvalidRequest(
+            "cannot export to standard output, because an export is written atomically; give a "
+            "file name"
+        )
     name = str(options.file).lower()
     is_json = name.endswith((".jsonl", ".ndjson"))
     format: Literal["csv", "jsonl", "xlsx"] = options.format or (

@@ -1,4 +1,4 @@
-"""What the commands about the inventory share: what they take, and what they print."""
+"""Options and output helpers shared by the inventory commands."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ _RESERVATION_COLUMNS = (
 _WHOLE = re.compile(r"[+-]?[0-9]{1,99}")
 
 
-# --- what they take ---------------------------------------------------------------------------
+# --- options ----------------------------------------------------------------------------------
 
 
 def add_command(
     commands: Commands, name: str, run: Callable[[argparse.Namespace], int], text: str
 ) -> argparse.ArgumentParser:
-    """A command that asks a cluster; `text` says what it does."""
+    """Add an inventory command with the client options. `text` is its one-line help."""
     parser: argparse.ArgumentParser = commands.add_parser(
         name, help=text, description=text[:1].upper() + text[1:] + "."
     )
@@ -41,41 +41,49 @@ def add_command(
     return parser
 
 
-def add_about(parser: argparse.ArgumentParser) -> None:
-    """What is said about a change, see `about_of`."""
-    parser.add_argument("--reason", help="such as sold, returned, damaged")
-    parser.add_argument("--reference", help="your order, invoice or other document")
-    parser.add_argument("--note")
+def add_metadata(parser: argparse.ArgumentParser) -> None:
+    """Add the options for a command's metadata, which `metadata_of` reads."""
+    parser.add_argument("--reason", help="reason for the change, such as sold, returned or damaged")
+    parser.add_argument("--reference", help="related order, invoice or other document")
+    parser.add_argument("--note", help="free-text note for the ledger")
     parser.add_argument(
-        "--idempotency-key", metavar="KEY", help="the same key takes effect once, however often"
+        "--idempotency-key",
+        metavar="KEY",
+        help="key that makes retries safe: commands with the same key take effect only once",
     )
 
 
 def add_limit(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--limit", metavar="N", type=row_count, default=100, help="so many rows (100); 0: all"
+        "--limit",
+        metavar="N",
+        type=row_count,
+        default=100,
+        help="maximum number of rows, or 0 for all",
     )
 
 
 def add_local(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--local", action="store_true", help="ask one server at once; it may lag behind"
+        "--local",
+        action="store_true",
+        help="read from one server without consulting the leader; the result may be stale",
     )
 
 
 def parse_line(text: str) -> Line:
-    """Read SKU=QUANTITY. Raises InvalidQuantity for what is no whole number, InvalidRequest."""
+    """Parse SKU=QUANTITY. Raises InvalidRequest, or InvalidQuantity for a non-integer."""
     from distinv.model import Line
 
     sku, equals, quantity = text.rpartition("=")
     if not equals:
         raise InvalidRequest(f"{text!r} is not SKU=QUANTITY, such as 85123A=6")
     if not _WHOLE.fullmatch(quantity):
-        raise InvalidQuantity(f"{quantity!r} of {sku} is not a whole number")
+        raise InvalidQuantity(f"quantity {quantity!r} for {sku} is not a whole number")
     return Line(sku, int(quantity))
 
 
-def about_of(options: argparse.Namespace) -> dict[str, Any]:
+def metadata_of(options: argparse.Namespace) -> dict[str, Any]:
     return {
         "reason": options.reason,
         "reference": options.reference,
@@ -84,14 +92,14 @@ def about_of(options: argparse.Namespace) -> dict[str, Any]:
     }
 
 
-def reading_of(options: argparse.Namespace) -> dict[str, Any]:
+def read_options_of(options: argparse.Namespace) -> dict[str, Any]:
     return {"read": "local" if options.local else "linearizable"}
 
 
 def read_pages(
     options: argparse.Namespace, page: Callable[[InventoryClient, Any, int], Awaitable[Page[T]]]
 ) -> tuple[list[T], int]:
-    """Return `--limit` rows of a paged list, or all for 0; and the seq at which they were read."""
+    """Return up to `--limit` rows of a paged list (all if 0), and the seq they were read at."""
 
     async def read(client: InventoryClient) -> tuple[list[T], int]:
         rows: list[T] = []
@@ -106,7 +114,7 @@ def read_pages(
     return with_client(options, read)
 
 
-# --- what they print --------------------------------------------------------------------------
+# --- output -----------------------------------------------------------------------------------
 
 
 def show(
@@ -117,7 +125,7 @@ def show(
     *,
     title: str = "",
 ) -> int:
-    """`value` for programs, or for people the `columns` of `rows`."""
+    """Print `value` as JSON with `--json`, and otherwise a table of `rows`."""
     if options.json:
         print_json(value)
     else:
@@ -130,8 +138,8 @@ def show_receipt(options: argparse.Namespace, receipt: Receipt) -> int:
     if options.json:
         print_json(receipt)
         return DONE
-    again = ", as it was before: the key had been used" if receipt.replayed else ""
-    place = f"seq {receipt.seq}" if receipt.seq else "in several partitions"
+    again = " (replayed: the idempotency key was already used)" if receipt.replayed else ""
+    place = f"seq {receipt.seq}" if receipt.seq else "applied in several partitions"
     say(f"{place} at {receipt.at.astimezone():%Y-%m-%d %H:%M:%S}{again}")
     if receipt.levels:
         show(options, {}, LEVEL_COLUMNS, receipt.levels)
@@ -141,7 +149,7 @@ def show_receipt(options: argparse.Namespace, receipt: Receipt) -> int:
 
 
 def print_reservations(reservations: Iterable[Reservation]) -> None:
-    """A row for each sku, as in the ledger."""
+    """Print a table with one row per reservation line."""
     rows = [
         (
             *(each.id, each.state, line.sku, line.location, line.quantity),

@@ -1,4 +1,4 @@
-"""`distinv keygen`, `distinv key`: make a cluster key, and change it while everything runs."""
+"""`distinv keygen` and `distinv key`: generate a cluster key, and rotate it without downtime."""
 
 from __future__ import annotations
 
@@ -21,30 +21,41 @@ if TYPE_CHECKING:
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "keygen",
-        help="make a cluster key",
-        description="Make a random cluster key. Give the same one to every server and client: "
-        "who has it may do everything.",
+        help="generate a cluster key",
+        description="Generate a random cluster key, to be shared by every server and client. "
+        "Anyone who has the key has all rights.",
     )
     parser.add_argument(
-        "file", nargs="?", help="where to write it, readable for you alone (else it is printed)"
+        "file",
+        metavar="FILE",
+        nargs="?",
+        help="file to create, readable only by you (default: standard output)",
     )
     add_json(parser)
     parser.set_defaults(run=run)
     change = commands.add_parser(
         "key",
-        help="change the cluster key while everything runs: add, use, drop",
-        description="Change the cluster key in three steps: add the new key to every server, let "
-        "them use it, drop the old one once no client needs it. No call fails meanwhile. Without a "
-        "step: say which keys there are, and who uses them.",
+        help="rotate the cluster key without downtime",
+        description="Rotate the cluster key in three steps: `add` the new key to every server, "
+        "`use` it, and `drop` the old key once no client needs it. No calls fail "
+        "during the rotation. Without a step, list the keys and their users.",
     )
-    change.add_argument("step", nargs="?", choices=("add", "use", "drop"))
     change.add_argument(
-        "file", metavar="FILE", nargs="?", help="the key (use, drop: or its fingerprint)"
+        "step",
+        nargs="?",
+        choices=("add", "use", "drop"),
+        help="rotation step (default: list the keys)",
+    )
+    change.add_argument(
+        "file",
+        metavar="FILE",
+        nargs="?",
+        help="key file; `use` and `drop` also accept a fingerprint",
     )
     change.add_argument(
         "--yes",
         action="store_true",
-        help="drop it although clients still use it; add it although another change is unfinished",
+        help="drop a key that clients still use, or add one during an unfinished rotation",
     )
     add_client(change)
     change.set_defaults(run=_run_change)
@@ -57,30 +68,33 @@ def run(options: argparse.Namespace) -> int:
     key = new_key()
     fingerprint = KeySeal(key).fingerprint.hex()
     if options.file is None:
-        keep_to_oneself()
+        make_stdout_private()
         return show_lines(options, {"key": key.hex(), "fingerprint": fingerprint}, key.hex())
     write_secret(options.file, key.hex() + "\n")
-    line = f"wrote the key {fingerprint} to {options.file}"
+    line = f"wrote key {fingerprint} to {options.file}"
     value = {"file": options.file, "fingerprint": fingerprint}
     return show_lines(options, value, line, to=sys.stderr)
 
 
-def keep_to_oneself() -> None:
-    """A file that the shell has just made for the output may be read by everybody."""
+def make_stdout_private() -> None:
+    """Make standard output private if it is a file; the shell may create it world-readable."""
     try:
         number = sys.stdout.fileno()
         if sys.platform != "win32" and stat.S_ISREG(os.fstat(number).st_mode):
             os.fchmod(number, 0o600)
-    except (OSError, ValueError):  # no file, or somebody else's
+    except (OSError, ValueError):  # The output is not a file, or another user owns it.
         pass
 
 
 def write_secret(path: str, text: str) -> None:
-    """Into a file for its owner alone, and never over another one: who needs that would be lost."""
+    """Write to a new file that only its owner can read.
+
+    An existing file is never overwritten, because it may hold a key that is still in use.
+    """
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
-        raise ConfigError(f"{path} exists already: name another file") from None
+        raise ConfigError(f"{path} already exists; choose another file name") from None
     except OSError as error:
         raise ConfigError(f"cannot write {path}: {error.strerror}") from None
     with os.fdopen(descriptor, "w") as file:
@@ -89,8 +103,8 @@ def write_secret(path: str, text: str) -> None:
 
 def _run_change(options: argparse.Namespace) -> int:
     if options.step and not options.file:
-        fingerprint = "" if options.step == "add" else ", or its fingerprint"
-        raise ConfigError(f"say which key to {options.step}: its file{fingerprint}")
+        fingerprint = "" if options.step == "add" else " or fingerprint"
+        raise ConfigError(f"`distinv key {options.step}` requires a key file{fingerprint}")
     done = with_client(options, lambda client: _change(client, options))
     if options.json:
         print_json(done)
@@ -104,7 +118,7 @@ async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[
     step, file = options.step, options.file
     if step is None:
         if backend_of(client).claims is not None:
-            raise PermissionDenied("Only who has the cluster key is told who uses it.")
+            raise PermissionDenied("Listing keys and their users requires the cluster key.")
         keys = (await client.cluster()).keys
         if not options.json:
             say(*[describe_key(key) for key in keys] or ["this cluster has no key"])
@@ -112,16 +126,19 @@ async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[
     lacking: tuple[str, ...] = ()
     if step == "add":
         lacking = await client.add_key(file, confirmed=options.yes)
-        said = "every server understands it: `distinv key use` is next"
+        message = "every server accepts the new key; next, run `distinv key use`"
         if lacking:
-            said = f"{', '.join(lacking)} did not get it: add it again once they are there"
+            message = (
+                f"{', '.join(lacking)} did not receive the key; add it again once all servers "
+                "are reachable"
+            )
     elif step == "use":
         await client.use_key(file)
         key = fingerprint_of(file)
-        said = f"every server uses the key {key} now: give it to all clients, then drop the other"
+        message = f"every server now uses key {key}; give it to all clients, then drop the old key"
     else:
         await client.drop_key(file, confirmed=options.yes)
-        said = f"no server understands the key {fingerprint_of(file)} any more"
+        message = f"the servers no longer accept key {fingerprint_of(file)}"
     if not options.json:
-        say(said)
+        say(message)
     return {"done": step, "lacking": list(lacking)}

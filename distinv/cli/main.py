@@ -1,8 +1,8 @@
-"""The command `distinv`: parse, run one command, make every error one clear line.
+"""Entry point of `distinv`: parse the arguments, run one command, report any error in one line.
 
-Exit status: 0 done, 1 refused by the inventory (or a check failed), 2 wrong usage or set-up,
-3 unavailable or outcome unknown. With `--json` one JSON object is the last thing printed, also
-after an error.
+The exit status is 0 for success, 1 if the inventory rejected the command or a check failed, 2 for a
+usage or configuration error, and 3 if the cluster is unavailable or the outcome is unknown. With
+`--json`, the output ends with one JSON object, even after an error.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from distinv.cli import (
     keys,
     members,
     plugins,
-    rescue,
+    recovery,
     reservations,
     serve,
     simulate,
@@ -39,8 +39,9 @@ from distinv.cli import (
     watch,
     web,
 )
+from distinv.cli.help import HelpFormatter, group_commands
 from distinv.cli.output import LogFormatter, print_json, say
-from distinv.cli.problems import UNAVAILABLE, WRONG, describe, exit_status
+from distinv.cli.problems import UNAVAILABLE, USAGE_ERROR, describe, exit_status
 from distinv.errors import (
     DistinvError,
     InvalidRequest,
@@ -50,20 +51,39 @@ from distinv.errors import (
 )
 
 _COMMANDS = (
-    *(serve, web, status, top, doctor, members, rescue),
+    *(serve, web, status, top, doctor, members, recovery),
     *(stock, reservations, counts, thresholds, watch, files, verify),
     *(keys, credentials, plugins, completion, simulate, torture, demo),
 )
 
 
+_GROUPS = {
+    "run and monitor a cluster": ("serve", "web", "status", "top", "doctor"),
+    "manage items and stock": (
+        *("items", "locations", "receive", "ship", "adjust", "transfer", "reverse"),
+        *("reorder-point", "count", "import", "export"),
+    ),
+    "query the stock": ("level", "levels", "low-stock", "ledger", "watch", "digest", "resolve"),
+    "manage reservations": ("reserve", "extend", "commit", "release", "fulfill", "reservations"),
+    "control access": ("keygen", "key", "credential", "revoke", "whoami"),
+    "maintain and recover a cluster": (
+        *("promote", "remove", "leave", "hand-over"),
+        *("backup", "restore", "recover", "verify"),
+    ),
+    "try out, test and set up": ("demo", "simulate", "torture", "plugins", "completion"),
+}
+"""Headings of `distinv --help`, with the commands listed under each."""
 _SIGPIPE = 13
-"""Windows has no such signal; the exit status is the same there."""
+"""Number of SIGPIPE. Windows lacks the signal, but gets the same exit status."""
 _CHOICES_MAX = 10
-"""More than that are not listed in an error."""
+"""Maximum number of choices listed in an error message."""
 
 
 class _Parser(argparse.ArgumentParser):
-    """One whose exit says what was wrong, for those who cannot read the usage."""
+    """Parser that attaches usage errors to SystemExit, so that they can be printed as JSON."""
+
+    def __init__(self, **settings: Any) -> None:
+        super().__init__(formatter_class=HelpFormatter, **settings)
 
     def error(self, message: str) -> NoReturn:
         try:
@@ -73,7 +93,7 @@ class _Parser(argparse.ArgumentParser):
             raise
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
-        """A list of forty commands helps nobody who has mistyped one."""
+        """Suggest the closest match for an invalid choice when there are too many to list."""
         choices = [str(choice) for choice in action.choices or ()]
         if len(choices) <= _CHOICES_MAX or value in choices:
             super()._check_value(action, value)
@@ -81,17 +101,17 @@ class _Parser(argparse.ArgumentParser):
         from difflib import get_close_matches
 
         near = get_close_matches(value, choices, 1)
-        hint = f"did you mean {near[0]}?" if near else f"`{self.prog} --help` lists them"
-        raise argparse.ArgumentError(action, f"invalid choice: {value!r}: {hint}")
+        hint = f"did you mean {near[0]}?" if near else f"see `{self.prog} --help`"
+        raise argparse.ArgumentError(action, f"invalid choice: {value!r}; {hint}")
 
     def _print_message(self, message: str, file: Any = None) -> None:
-        """Usage, help, and errors, which repeat what was typed or pasted."""
+        """Print usage, help and errors through `say`, because they can echo untrusted input."""
         if message:
             say(*message.removesuffix("\n").split("\n"), to=file or sys.stderr)
 
 
 class _Version(argparse.Action):
-    """Looking the version up takes a while: only for those who ask."""
+    """The `--version` action. It looks the version up lazily, because that is slow."""
 
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
         import distinv
@@ -101,34 +121,37 @@ class _Version(argparse.Action):
 
 
 def make_parser() -> argparse.ArgumentParser:
-    """The parser of the whole command line."""
-    parser = _Parser(
+    """Build the argument parser for all commands."""
+    parser: argparse.ArgumentParser = _Parser(
         prog="distinv",
         description="A distributed inventory for the LAN: nothing sold twice, nothing lost.",
-        epilog="Exit status: 0 done, 1 refused by the inventory, 2 wrong usage or set-up, "
-        "3 unavailable or outcome unknown.",
+        epilog="Run `distinv COMMAND --help` for the options of a command. Exit status: 0 "
+        "success, 1 rejected by the inventory, 2 usage or configuration error, 3 cluster "
+        "unavailable or outcome unknown.",
     )
     parser.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
-    commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
+    commands = parser.add_subparsers(metavar="COMMAND", required=True, help="the command to run")
     for command in _COMMANDS:
         command.add_to(commands)
+    group_commands(parser, commands, _GROUPS)
     return parser
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run one command; returns its exit status. Wrong usage raises SystemExit(2)."""
-    _print_whatever_comes()
-    if logging.lastResort is not None:  # warnings of the library, when no log is set up
+    """Run one command and return its exit status. A usage error raises SystemExit(2)."""
+    _make_stdout_lenient()
+    # This handler prints the library's warnings if logging is not configured.
+    if logging.lastResort is not None:
         logging.lastResort.setFormatter(LogFormatter())
-        logging.lastResort.addFilter(_is_worth_a_line)
+        logging.lastResort.addFilter(_is_not_wrong_key_notice)
     given = sys.argv[1:] if arguments is None else arguments
     try:
         options = make_parser().parse_args(given)
     except SystemExit as end:
-        if end.code == WRONG and "--json" in given:
+        if end.code == USAGE_ERROR and "--json" in given:
             print_json({"error": describe(InvalidRequest(*end.__notes__))})
         raise
-    except OSError as error:  # a reader of the help has gone
+    except OSError as error:  # The help was piped to a program that has exited.
         return _output_failed(error)
     try:
         status: int = options.run(options)
@@ -148,38 +171,39 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _output_failed(error)
 
 
-def _is_worth_a_line(record: logging.LogRecord) -> bool:
-    """A wrong key is logged for each address of each server. The command's error says it once."""
+def _is_not_wrong_key_notice(record: logging.LogRecord) -> bool:
+    """Filter out the per-address wrong-key warnings; the command's error reports that once."""
     return getattr(record, "notice", None) != "wrong_key"
 
 
 def _output_failed(error: OSError) -> int:
     if error.filename is not None:
-        raise error  # it is not about the output
-    # Python would complain about the output once more at exit.
+        raise error  # The error concerns a file, not standard output.
+    # Redirect the output, or Python would report the error again when it flushes at exit.
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-    if isinstance(error, BrokenPipeError):  # whoever read it has gone
+    if isinstance(error, BrokenPipeError):  # The reading program has exited.
         return 128 + _SIGPIPE
-    say(f"distinv: the result cannot be printed: {error.strerror}", to=sys.stderr)
+    say(f"distinv: cannot print the result: {error.strerror}", to=sys.stderr)
     return UNAVAILABLE
 
 
 _RAISING = ("strict", "surrogateescape")
-"""How Python treats letters that the output has not, the latter with LC_ALL=C."""
+"""Error handlers that raise on unencodable characters. LC_ALL=C selects the second."""
 
 
-def _print_whatever_comes() -> None:
-    """What was done was done: nobody may take it for a failure because of a letter."""
-    if sys.stdout is None:  # it was closed by whoever started this
+def _make_stdout_lenient() -> None:
+    """Prevent a closed stdout or an unencodable character from failing a completed command."""
+    if sys.stdout is None:  # The parent process closed it.
         sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115
     elif isinstance(sys.stdout, TextIOWrapper) and sys.stdout.errors in _RAISING:
         sys.stdout.reconfigure(errors="backslashreplace")
 
 
 def _report_interrupted(options: argparse.Namespace) -> None:
-    """Somebody did not wait for the answer: what has become of the command?"""
+    """After Ctrl-C, report whether the pending command may have been applied."""
     error: DistinvError | None = getattr(options, "left", None)
-    if hasattr(options, "cut_short"):  # of many commands the last one says little
+    # An import sends many commands, so the outcome of the last one says little.
+    if hasattr(options, "cut_short"):
         error = OutcomeUnknown(f"Interrupted. {options.cut_short}")
     elif isinstance(error, OutcomeUnknown):
         error = OutcomeUnknown(f"Interrupted. {error}", idempotency_key=error.idempotency_key)
@@ -191,9 +215,9 @@ def _report_interrupted(options: argparse.Namespace) -> None:
 
 
 def _warn_of_earlier_runs(error: DistinvError, options: argparse.Namespace) -> None:
-    """Each run is a new process, which cannot know of earlier attempts with its key."""
+    """Add a note that this process cannot know about earlier runs with the same key."""
     if getattr(options, "idempotency_key", None):
-        error.add_note("If an earlier run with this key had an unknown outcome, it still has.")
+        error.add_note("An earlier run with this idempotency key may still have been applied.")
 
 
 def _report(error: DistinvError, options: argparse.Namespace) -> int:

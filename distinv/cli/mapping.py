@@ -1,4 +1,4 @@
-"""What the headings of a file mean: said on the command line, and remembered if one likes."""
+"""Options that map a file's headings to columns, and storage for named mappings."""
 
 from __future__ import annotations
 
@@ -18,23 +18,24 @@ def add_mapping(parser: argparse._ActionsContainer) -> None:
         metavar="HEADING=COLUMN",
         action="append",
         default=[],
-        help="what a heading means: --map Artikel=sku; with nothing behind = it is not needed, and "
-        "with on_hand@LOCATION it is the stock there",
+        help="map a heading to a column, as in --map Artikel=sku; HEADING= ignores the column, "
+        "and HEADING=on_hand@LOCATION reads it as the stock at that location (can be "
+        "repeated)",
     )
     parser.add_argument(
         "--remember",
         metavar="NAME",
-        help="keep what --map says under this name, or use what was kept",
+        help="save the --map options under this name, or reuse the saved ones",
     )
     parser.add_argument(
         "--columns",
         metavar="COLUMN,…",
-        help="what stands in each column, when there are no headings: sku,quantity",
+        help="column names for a file without headings, such as sku,quantity",
     )
 
 
 def columns_of(options: argparse.Namespace) -> Mapping[str, str] | Sequence[str] | None:
-    """Raises InvalidRequest."""
+    """Return the column mapping or column names from the options. Raises InvalidRequest."""
     given = {}
     for each in options.map:
         heading, equals, meaning = each.rpartition("=")
@@ -43,18 +44,23 @@ def columns_of(options: argparse.Namespace) -> Mapping[str, str] | Sequence[str]
         given[heading] = meaning.strip()
     if options.columns is not None:
         if given or options.remember:
-            raise InvalidRequest("--columns is for files without headings, --map for the others")
+            raise InvalidRequest(
+                "--columns is for files without headings, and cannot be combined with --map or "
+                "--remember"
+            )
         return [name.strip() for name in options.columns.split(",")]
     if options.remember:
         columns = {**_read_kept().get(options.remember, {}), **given}
         if not columns:
-            raise InvalidRequest(f"nothing is kept as {options.remember!r} yet: say it with --map")
+            raise InvalidRequest(
+                f"no mapping is saved as {options.remember!r}; define one with --map"
+            )
         return columns
     return given or None
 
 
-def keep_columns(options: argparse.Namespace) -> None:
-    """Keep a mapping with which a file was read. Raises InvalidRequest."""
+def save_mapping(options: argparse.Namespace) -> None:
+    """Save the mapping that was used for an import. Raises InvalidRequest."""
     kept, path, columns = _read_kept(), _path(), columns_of(options)
     if kept.get(options.remember) == columns:
         return
@@ -66,7 +72,7 @@ def keep_columns(options: argparse.Namespace) -> None:
         part.replace(path)
     except OSError as error:
         raise InvalidRequest(f"cannot write {path}: {error}") from None
-    say(f"note: kept as {options.remember!r} in {path}")
+    say(f"note: saved the mapping as {options.remember!r} in {path}")
 
 
 def _path() -> Path:
@@ -75,7 +81,7 @@ def _path() -> Path:
 
 
 def _read_kept() -> dict[str, dict[str, str]]:
-    """Every mapping that was kept, by its name. Raises InvalidRequest."""
+    """Return all saved mappings by name. Raises InvalidRequest."""
     import msgspec
 
     path = _path()
@@ -84,4 +90,4 @@ def _read_kept() -> dict[str, dict[str, str]]:
             return {}
         return msgspec.json.decode(path.read_bytes(), type=dict[str, dict[str, str]])
     except (OSError, msgspec.DecodeError) as error:
-        raise InvalidRequest(f"cannot read {path}: {error}. Correct or delete it") from None
+        raise InvalidRequest(f"cannot read {path}: {error}. Fix or delete the file") from None

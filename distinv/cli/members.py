@@ -1,4 +1,4 @@
-"""`distinv leave`, `remove`, `promote`, `hand-over`: who belongs to it, votes and leads."""
+"""`distinv leave`, `remove`, `promote` and `hand-over`: membership and leadership changes."""
 
 from __future__ import annotations
 
@@ -11,34 +11,52 @@ from distinv.cli.output import show_lines
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
 
-_ORDERS = (
-    ("leave", "let a server give its vote up and stop: its data is not needed any more"),
-    ("remove", "take a server's vote, as of one that is gone for good"),
-    ("promote", "give a server a vote now, and with it another one: voters are odd in number"),
+_MEMBERSHIP_COMMANDS = (
+    (
+        "leave",
+        "decommission a running server",
+        "Make a server give up its vote and stop. Its data is no longer needed afterwards.",
+    ),
+    (
+        "remove",
+        "remove a server from the voters",
+        "Remove a server from the voters, for example because it is permanently lost.",
+    ),
+    (
+        "promote",
+        "make a server a voter",
+        "Make a server a voter now. A second server is promoted with it, to keep the number of "
+        "voters odd.",
+    ),
 )
 SUCCESSOR_S = 3.0
-"""Several elections."""
-GLANCE_S = 0.05
+"""Time to wait for the new leader: enough for several elections."""
+POLL_S = 0.05
 
 
 def add_to(commands: Commands) -> None:
-    for name, text in _ORDERS:
+    for name, text, description in _MEMBERSHIP_COMMANDS:
         parser = commands.add_parser(
-            name, help=text, description=f"{text[:1].upper()}{text[1:]}. See docs/operations.md."
+            name, help=text, description=f"{description} See docs/operations.md."
         )
-        parser.add_argument("server", metavar="SERVER", help="its name, or its id in hexadecimal")
+        parser.add_argument("server", metavar="SERVER", help="server name or hexadecimal id")
         if name != "promote":
             parser.add_argument(
-                "--yes", action="store_true", help="also when only one voter remains"
+                "--yes", action="store_true", help="proceed even if only one voter would remain"
             )
         add_client(parser)
         parser.set_defaults(run=_run, action=name)
     hand_over = commands.add_parser(
         "hand-over",
-        help="let another server lead",
-        description="Let another voter lead, by default the one that has come farthest.",
+        help="transfer leadership to another voter",
+        description="Transfer leadership to another voter.",
     )
-    hand_over.add_argument("server", metavar="SERVER", nargs="?", help="its name, or its id")
+    hand_over.add_argument(
+        "server",
+        metavar="SERVER",
+        nargs="?",
+        help="server name or hexadecimal id (default: the most up-to-date voter)",
+    )
     add_client(hand_over)
     hand_over.set_defaults(run=_run, action="hand-over")
 
@@ -49,23 +67,23 @@ def _run(options: argparse.Namespace) -> int:
 
 
 async def _carry_out(options: argparse.Namespace, client: InventoryClient) -> str:
-    server = options.server and _named(options.server)
+    server = options.server and _name_or_id(options.server)
     if options.action == "hand-over":
         before = (await client.cluster()).leader
         await client.transfer_leadership(server)
-        return await who_leads(client, server, before)
+        return await wait_for_successor(client, server, before)
     if options.action == "promote":
         await client.promote_server(server)
-        return f"{options.server} votes"
+        return f"{options.server} is now a voter"
     if options.action == "leave":
         await client.dismiss_server(server, confirmed=options.yes)
-        return f"{options.server} has left and stops"
+        return f"{options.server} has left the cluster and is stopping"
     await client.remove_server(server, confirmed=options.yes)
-    return f"{options.server} does not vote any more"
+    return f"{options.server} is no longer a voter"
 
 
-def _named(text: str) -> str | int:
-    """Ids are printed as sixteen hexadecimal digits."""
+def _name_or_id(text: str) -> str | int:
+    """Return a server id if `text` is 16 hexadecimal digits, and otherwise the name."""
     if len(text) == 16:
         try:
             return int(text, 16)
@@ -74,9 +92,14 @@ def _named(text: str) -> str | int:
     return text
 
 
-async def who_leads(client: InventoryClient, target: str | int | None, before: str | None) -> str:
-    """It was handed over, to `target` if that was given. That the successor leads is known a moment
-    later; until then others may still name the leader of before."""
+async def wait_for_successor(
+    client: InventoryClient, target: str | int | None, before: str | None
+) -> str:
+    """Wait for the successor after a leadership transfer, and return a line that names it.
+
+    The successor is `target` if given, and otherwise any server but `before`. Servers may briefly
+    keep reporting the previous leader.
+    """
     import anyio
 
     with anyio.move_on_after(SUCCESSOR_S):
@@ -89,6 +112,6 @@ async def who_leads(client: InventoryClient, target: str | int | None, before: s
                     else target in (server.name, server.node)
                 )
                 if server.name == status.leader and wanted:
-                    return f"{server.name} leads"
-            await anyio.sleep(GLANCE_S)
-    return "leadership was handed over, and nobody leads yet: see distinv status"
+                    return f"{server.name} is the leader"
+            await anyio.sleep(POLL_S)
+    return "leadership was transferred, but there is no leader yet; see `distinv status`"

@@ -1,4 +1,4 @@
-"""The log and the traces of the commands that run as services: `serve` and `web`."""
+"""Logging and tracing setup for the long-running commands `serve` and `web`."""
 
 from __future__ import annotations
 
@@ -21,17 +21,19 @@ _LOG_LEVELS = ("debug", "info", "warning", "error")
 
 
 def add_monitoring(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--log-level", choices=_LOG_LEVELS, default="info")
+    parser.add_argument(
+        "--log-level", choices=_LOG_LEVELS, default="info", help="minimum level to log"
+    )
     parser.add_argument(
         "--log-format",
         choices=("text", "json"),
         default="text",
-        help="json: one object a line, for programs that collect logs",
+        help="log format; json writes one object per line, for log collectors",
     )
     parser.add_argument(
         "--traces",
         action="store_true",
-        help="send OpenTelemetry traces to the environment's OTEL_EXPORTER_OTLP_ENDPOINT",
+        help="export OpenTelemetry traces to the endpoint in OTEL_EXPORTER_OTLP_ENDPOINT",
     )
 
 
@@ -45,7 +47,10 @@ def set_up_log(options: argparse.Namespace) -> None:
 
 @contextmanager
 def exported_traces(service: str) -> Iterator[Tracing]:
-    """Spans leave by OTLP over HTTP, in a thread. The OTEL_* variables configure it."""
+    """Yield a tracer that exports spans over OTLP/HTTP from a background thread.
+
+    The standard OTEL_* environment variables configure it.
+    """
     require_extra("tracing", "opentelemetry.sdk", "opentelemetry.exporter.otlp.proto.http")
     from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
     from opentelemetry.sdk.resources import OTELResourceDetector, Resource
@@ -70,14 +75,14 @@ def exported_traces(service: str) -> Iterator[Tracing]:
 
 
 def _setting(*variables: str, supported: tuple[str, ...]) -> str:
-    """The value of the first variable that is set; by default, the first supported value."""
+    """Return the value of the first variable that is set, or else `supported[0]`."""
     for variable in variables:
         value = os.environ.get(variable, "").strip().lower()
         if value in supported:
             return value
         if value:
             logging.getLogger("distinv").warning(
-                "%s=%s is not supported: --traces uses %s", variable, value, supported[0]
+                "%s=%s is not supported; using %s", variable, value, supported[0]
             )
             break
     return supported[0]

@@ -1,4 +1,4 @@
-"""Options that several commands share, and what they mean."""
+"""Options shared by several commands, and helpers that turn them into a client."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ _LOOPS: dict[str, tuple[str, dict[str, Any]]] = {
     "trio": ("trio", {}),
     "uvloop": ("asyncio", {"use_uvloop": True}),
 }
-"""What `--backend` names: anyio's backend and its options."""
+"""The anyio backend and its options for each value of `--backend`."""
 
 
 def add_network(parser: argparse.ArgumentParser) -> None:
-    """Which cluster, and how to reach it: the same for servers and clients."""
+    """Add the options that select and reach a cluster, for servers and clients alike."""
     group = parser.add_argument_group("network")
     default = os.environ.get(CLUSTER_VARIABLE)
     group.add_argument(
@@ -47,60 +47,71 @@ def add_network(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         default=default,
         required=default is None,
-        help=f"the cluster's name (or the environment's {CLUSTER_VARIABLE})",
+        help=f"cluster name (default: the {CLUSTER_VARIABLE} environment variable)",
     )
     group.add_argument(
         "--key",
         metavar="FILE",
-        help="the cluster key (`distinv keygen`), or for a client a credential (`distinv "
-        "credential`); or the environment's DISTINV_KEY",
+        help="cluster key file or, for a client, a credential file (default: the DISTINV_KEY "
+        "environment variable)",
     )
     group.add_argument(
         "--insecure",
         action="store_true",
-        help="leave this machine without a key: anybody on the network can change the stock",
+        help="use the network without a key, which lets anyone on it change the stock",
     )
     group.add_argument(
         "--servers",
         metavar="HOST:PORT,…",
-        help="where servers are, instead of looking for them",
+        help="server addresses to use instead of discovery",
     )
     group.add_argument(
         "--discovery",
         metavar="NAME[:ARGUMENT]",
-        help="how servers are found: beacon, static with --servers, dns:NAME, or a plugin",
+        help="how to find servers: beacon, static, dns:NAME or a plugin (default: static with "
+        "--servers, otherwise beacon)",
     )
     group.add_argument(
-        "--beacon-port", metavar="PORT", type=port, help="where servers are looked for (4746)"
+        "--beacon-port", metavar="PORT", type=port, help="UDP port for discovery (default: 4746)"
     )
     group.add_argument(
         "--loss",
         metavar="P",
         type=probability,
         default=0.0,
-        help="drop each datagram sent with this probability, to see what happens",
+        help="drop each outgoing datagram with this probability, for testing",
     )
-    group.add_argument("--seed", metavar="N", type=whole, help="makes --loss reproducible")
+    group.add_argument(
+        "--seed",
+        metavar="N",
+        type=whole,
+        help="random seed that makes --loss reproducible (default: random)",
+    )
     add_backend(group)
 
 
 def add_backend(parser: argparse._ActionsContainer) -> None:
-    parser.add_argument(
-        "--backend", choices=tuple(_LOOPS), default="asyncio", help="the event loop (asyncio)"
-    )
+    parser.add_argument("--backend", choices=tuple(_LOOPS), default="asyncio", help="event loop")
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--json", action="store_true", help="print one JSON object, at the end")
+    parser.add_argument("--json", action="store_true", help="print the result as one JSON object")
 
 
 def add_client(parser: argparse.ArgumentParser) -> None:
-    """What every command that asks a cluster takes."""
+    """Add the options of every command that connects to a cluster as a client."""
     add_json(parser)
     parser.add_argument(
-        "--timeout", metavar="SECONDS", type=positive, help="how long to wait for an answer (10)"
+        "--timeout",
+        metavar="SECONDS",
+        type=positive,
+        help="time to wait for a response (default: 10)",
     )
-    parser.add_argument("--actor", metavar="NAME", help="who you are, for the ledger (your login)")
+    parser.add_argument(
+        "--actor",
+        metavar="NAME",
+        help="name to record in the ledger (default: the credential's name, or your login name)",
+    )
     add_network(parser)
 
 
@@ -108,22 +119,26 @@ def add_partitions(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--partitions",
         metavar="N",
-        type=in_words("a whole number from 1 to 64", int, lambda number: 1 <= number <= 64),
-        help="the inventory is split over the clusters NAME-1 to NAME-N",
+        type=checked_type("a whole number from 1 to 64", int, lambda number: 1 <= number <= 64),
+        help="number of partitions, for an inventory that is split across the clusters NAME-1 "
+        "to NAME-N",
     )
 
 
 def _user() -> str | None:
     try:
         return getpass.getuser()
-    except (KeyError, OSError, ImportError):  # a container's user may have no name
+    except (KeyError, OSError, ImportError):  # The user in a container may have no name.
         return None
 
 
-def in_words(
+def checked_type(
     words: str, convert: Callable[[str], T], good: Callable[[T], bool] = lambda _: True
 ) -> Callable[[str], T]:
-    """A conversion for argparse that says in `words` what it takes."""
+    """Return an argparse type that converts and validates a value.
+
+    `words` describes the valid values in the error message.
+    """
 
     def convert_or_say(text: str) -> T:
         try:
@@ -138,12 +153,14 @@ def in_words(
     return convert_or_say
 
 
-whole = in_words("a whole number", int)
-port = in_words("a port, 1 to 65535", int, lambda number: 0 < number < 65_536)
-count = in_words("a whole number of at least 1", int, lambda number: number >= 1)
-row_count = in_words("a whole number of at least 0", int, lambda number: number >= 0)
-probability = in_words("a number of at least 0, below 1", float, lambda share: 0 <= share < 1)
-positive = in_words("a number above 0, below a million", float, lambda each: 0 < each < 1e6)
+whole = checked_type("a whole number", int)
+port = checked_type("a port from 1 to 65535", int, lambda number: 0 < number < 65_536)
+count = checked_type("a whole number of at least 1", int, lambda number: number >= 1)
+row_count = checked_type("a whole number of at least 0", int, lambda number: number >= 0)
+probability = checked_type(
+    "a probability of at least 0 and below 1", float, lambda share: 0 <= share < 1
+)
+positive = checked_type("a number above 0 and below 1000000", float, lambda each: 0 < each < 1e6)
 
 _SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
@@ -153,11 +170,13 @@ def _seconds(text: str) -> float:
     return float(text) if unit is None else float(text[:-1]) * unit
 
 
-duration = in_words("a time: give seconds, or such as 15m, 2h, 7d", _seconds, lambda each: each > 0)
+duration = checked_type(
+    "a duration, such as 90 (seconds), 15m, 2h or 7d", _seconds, lambda each: each > 0
+)
 
 
 def config_of(options: argparse.Namespace) -> Config:
-    """The default configuration with the options' ports and faults."""
+    """Return the default configuration with `--beacon-port`, `--loss` and `--seed` applied."""
     from attrs import evolve
 
     from distinv.config import FaultSettings, lan
@@ -170,7 +189,7 @@ def config_of(options: argparse.Namespace) -> Config:
 
 
 def transport_of(options: argparse.Namespace) -> str:
-    """The faulty transport is a plugin like any other."""
+    """Return the name of the transport plugin: `faulty` if faults are requested, else `udp`."""
     from distinv.transport.faulty import STEERING_VARIABLE
 
     return "faulty" if options.loss or os.environ.get(STEERING_VARIABLE) else "udp"
@@ -183,24 +202,26 @@ def servers_of(options: argparse.Namespace) -> list[str] | None:
 
 
 def require_extra(extra: str, *modules: str) -> None:
-    """Raises ConfigError when one of the modules of this extra is not installed."""
+    """Raise ConfigError if any module of an optional extra is not installed."""
     try:
         for module in modules:
             import_module(module)
     except ImportError:
-        raise ConfigError(f"this needs more packages: pip install 'distinv[{extra}]'") from None
+        raise ConfigError(
+            f"missing optional dependencies: pip install 'distinv[{extra}]'"
+        ) from None
 
 
 def listen_address(text: str) -> tuple[str, int]:
-    """HOST:PORT of an HTTP server; without a host on loopback. Raises ConfigError."""
+    """Parse the HOST:PORT of an HTTP server. HOST defaults to loopback. Raises ConfigError."""
     host, _, number = text.rpartition(":")
     if not number.isdecimal() or len(number) > 5 or int(number) > 65_535:
-        raise ConfigError(f"{text!r} is no place to listen: give HOST:PORT")
+        raise ConfigError(f"invalid listen address {text!r}: expected HOST:PORT")
     return host or "127.0.0.1", int(number)
 
 
 def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
-    """Run an event loop. Raises ConfigError when it is an extra and not installed."""
+    """Run `main` in a new event loop. Raises ConfigError if the backend is not installed."""
     import anyio
 
     loop, backend_options = _LOOPS[backend]
@@ -208,7 +229,7 @@ def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
         raise ConfigError(f"{backend} is not installed: pip install 'distinv[{backend}]'")
     try:
         return anyio.run(main, backend=loop, backend_options=backend_options)
-    except BaseExceptionGroup as several:  # trio's task groups wrap it
+    except BaseExceptionGroup as several:  # Trio's task groups wrap KeyboardInterrupt.
         if several.subgroup(KeyboardInterrupt) is None:
             raise
         raise KeyboardInterrupt from None
@@ -216,9 +237,10 @@ def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
 
 @asynccontextmanager
 async def background_tasks() -> AsyncIterator[TaskGroup]:
-    """A task group that is cancelled when its block ends.
+    """Open a task group that is cancelled when the block exits.
 
-    An error of the block is raised as it is: an exception group would not make one clear line.
+    An exception from the block is raised unwrapped, because an exception group cannot be reported
+    in one line.
     """
     import anyio
 
@@ -234,7 +256,7 @@ async def background_tasks() -> AsyncIterator[TaskGroup]:
 
 
 def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]) -> T:
-    """Find the cluster, do `work`, and close the client."""
+    """Connect to the cluster, run `work` with the client, and close the client."""
     if getattr(options, "partitions", None) is not None:
         # Commands that take the option use only the methods that both clients have.
         return with_partitions(options, lambda client: work(cast("InventoryClient", client)))
@@ -245,12 +267,12 @@ async def _with_client(
     options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
 ) -> T:
     from distinv.api.backend import backend_of
-    from distinv.cli.other_clusters import naming_others  # it uses this module
+    from distinv.cli.other_clusters import with_cluster_hint  # Avoids an import cycle.
 
     client = make_client(options, secret_of(options))
     try:
         async with client:
-            return await naming_others(options, lambda: work(client))
+            return await with_cluster_hint(options, lambda: work(client))
     finally:
         if (driver := backend_of(client).driver) is not None:
             options.left = driver.left
@@ -259,15 +281,15 @@ async def _with_client(
 def with_partitions(
     options: argparse.Namespace, work: Callable[[PartitionedClient], Awaitable[T]]
 ) -> T:
-    """As `with_client`, for an inventory that is split over several clusters."""
+    """Like `with_client`, but for an inventory that is partitioned across several clusters."""
     from distinv.partitions.client import PartitionedClient
 
     key = secret_of(options)
     names = [f"{options.cluster}-{number}" for number in range(1, options.partitions + 1)]
-    if hasattr(options, "reason"):  # it may change something: see `add_about`
+    if hasattr(options, "reason"):  # Only commands that write have this option; see `add_metadata`.
         options.left = OutcomeUnknown(
-            "The command may have been applied, or a part of it. Send it again if it has an "
-            "idempotency key; else run `distinv resolve --all` and look at the ledger.",
+            "The command may have been fully or partly applied. If it has an idempotency key, "
+            "retry it; otherwise run `distinv resolve --all` and check the ledger.",
             idempotency_key=options.idempotency_key,
         )
 
@@ -287,7 +309,7 @@ def secret_of(options: argparse.Namespace) -> bytes | Credential | None:
 def make_client(
     options: argparse.Namespace, key: bytes | Credential | None, cluster: str | None = None
 ) -> InventoryClient:
-    """A client as the options say, with this key or credential."""
+    """Create a client from the options, with the given key or credential."""
     from distinv.client.client import InventoryClient
     from distinv.credentials import Credential
 

@@ -1,4 +1,4 @@
-"""When no server of a cluster answers: which others are there? Most often the name is wrong."""
+"""Hint that lists other clusters when no server responds, since the name is often mistyped."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SOON_S = 1.0
-"""Who is there has answered by then: most commands need not listen to anybody."""
+"""Delay before listening for beacons. Most commands finish sooner and never listen."""
 LISTEN_S = 6.5
-"""In this time every server makes itself known, of whatever cluster."""
-GLANCE_S = 0.05
+"""Listening time: long enough for every server to send a beacon."""
+POLL_S = 0.05
 _NAMED_MAX = 5
 
 
-async def naming_others(options: argparse.Namespace, work: Callable[[], Awaitable[T]]) -> T:
-    """Do `work`. The error that no server answers names the clusters that were heard meanwhile."""
+async def with_cluster_hint(options: argparse.Namespace, work: Callable[[], Awaitable[T]]) -> T:
+    """Run `work`, and add the names of any other clusters found to a NoServer error."""
     import anyio
 
     if options.servers is not None:
@@ -37,8 +37,8 @@ async def naming_others(options: argparse.Namespace, work: Callable[[], Awaitabl
         except NoServer as error:
             while not _others(options.cluster, listeners) and anyio.current_time() < last:
                 if options.timeout is not None:
-                    break  # that was all the time there is
-                await anyio.sleep(GLANCE_S)
+                    break  # The user's timeout has already expired.
+                await anyio.sleep(POLL_S)
             if listeners:
                 error.add_note(_advice(_others(options.cluster, listeners)))
             raise
@@ -51,7 +51,8 @@ async def _listen_soon(options: argparse.Namespace, listeners: list[BeaconListen
     from distinv.cli.beacon_listener import BeaconListener
 
     listeners.append(BeaconListener(config_of(options), secret_of(options), options.discovery))
-    with anyio.move_on_after(LISTEN_S):  # a watch goes on for days
+    # Stop listening eventually, because a watch can run for days.
+    with anyio.move_on_after(LISTEN_S):
         await listeners[0].listen(insecure=options.insecure)
 
 
@@ -62,7 +63,7 @@ def _others(cluster: str, listeners: list[BeaconListener]) -> list[str]:
 
 def _advice(others: list[str]) -> str:
     if not others:
-        return "No other cluster is heard, either: `distinv doctor` says more."
+        return "No other cluster was found either; run `distinv doctor` for details."
     named = ", ".join(map(repr, others[:_NAMED_MAX]))
     more = f" and {len(others) - _NAMED_MAX} more" if len(others) > _NAMED_MAX else ""
-    return f"Found other clusters: {named}{more}. Is the name right (--cluster)?"
+    return f"Found other clusters: {named}{more}. Check the name given with --cluster."

@@ -1,7 +1,7 @@
-"""What commands print: lines and tables for people, one JSON object for programs.
+"""Command output: lines and tables for people, or one JSON object for programs.
 
-Names, skus and notes are anybody's text, and a terminal obeys some of it. So all that people read
-passes `shown`, and no other file of the command line prints by itself.
+Names, SKUs and notes are untrusted, and may contain terminal escape sequences. All human-readable
+output therefore goes through `sanitize`, and no other CLI module prints directly.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from distinv.api.json_values import plain
 from distinv.cli.problems import DONE
 
 _WORD_MAX = 16
-"""Longer ones are broken where they stand among others."""
+"""Longest word that is never broken in a column of free text."""
 
 
 def print_json(value: object) -> None:
-    """One object on one line; what the output cannot have or a terminal would obey is escaped."""
+    """Print one line of JSON, escaping control characters and any that stdout cannot encode."""
     text = json.dumps(plain(value), ensure_ascii=False)
     if not text.isprintable():
         text = "".join([char if char.isprintable() else json.dumps(char)[1:-1] for char in text])
@@ -33,11 +33,11 @@ def print_json(value: object) -> None:
     print(text, flush=True)
 
 
-def shown(text: object, out: TextIO | None = None) -> str:
-    """A text as it may stand in one line of `out`, standard output if none is given.
+def sanitize(text: object, out: TextIO | None = None) -> str:
+    """Return `text` in a form that is safe to print on one line of `out` (default: stdout).
 
-    What is no letter, an escape sequence or the end of a line, say, is a hole; what the output's
-    encoding has not is escaped, and not only when it is printed: its width counts in a table.
+    Unprintable characters, such as escapes and newlines, become U+FFFD. Characters that `out`
+    cannot encode are escaped here rather than when printed, so that column widths are correct.
     """
     found = str(text)
     if not found.isprintable():
@@ -48,15 +48,15 @@ def shown(text: object, out: TextIO | None = None) -> str:
 
 
 def say(*lines: object, to: TextIO | None = None) -> None:
-    """Print lines for people, each with whatever it holds, to standard output or to `to`."""
+    """Print sanitized lines to `to`, or to standard output by default."""
     out = to or sys.stdout
-    print(*[shown(line, out) for line in lines], sep="\n", file=out, flush=True)
+    print(*[sanitize(line, out) for line in lines], sep="\n", file=out, flush=True)
 
 
 def show_lines(
     options: argparse.Namespace, value: object, *lines: object, to: TextIO | None = None
 ) -> int:
-    """End a command that succeeded: print `value` with `--json`, and `say` the lines otherwise."""
+    """Print `value` with `--json` and otherwise `lines`, then return the success status."""
     if options.json:
         print_json(value)
     else:
@@ -65,36 +65,36 @@ def show_lines(
 
 
 class LogFormatter(logging.Formatter):
-    """For a log that somebody may read at a terminal."""
+    """Log formatter that sanitizes messages for display on a terminal."""
 
     def formatMessage(self, record: logging.LogRecord) -> str:
-        return shown(super().formatMessage(record), sys.stderr)
+        return sanitize(super().formatMessage(record), sys.stderr)
 
     def formatException(self, ei: Any) -> str:
         lines = super().formatException(ei).split("\n")
-        return "\n".join([shown(line, sys.stderr) for line in lines])
+        return "\n".join([sanitize(line, sys.stderr) for line in lines])
 
 
 class JsonLogFormatter(logging.Formatter):
-    """One object a line, for programs that collect logs."""
+    """Log formatter that writes one JSON object per line, for log collectors."""
 
     def format(self, record: logging.LogRecord) -> str:
-        told = {
+        fields = {
             "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
             "level": record.levelname.lower(),
             "logger": record.name,
             "message": record.getMessage(),
         }
         if record.exc_info:
-            told["traceback"] = self.formatException(record.exc_info)
-        return json.dumps(told)
+            fields["traceback"] = self.formatException(record.exc_info)
+        return json.dumps(fields)
 
 
 def print_table(
     columns: Sequence[str], rows: Sequence[Sequence[object]], *, title: str = ""
 ) -> None:
-    """A table; numbers stand on the right. On a terminal rich draws it, if it is installed."""
-    title = shown(title)
+    """Print a table with right-aligned numbers. On a terminal, use rich if it is installed."""
+    title = sanitize(title)
     cells = [[_cell(value) for value in row] for row in rows]
     right = [
         bool(rows) and all(isinstance(row[at], int | float) for row in rows)
@@ -115,7 +115,7 @@ def _cell(value: object) -> str:
         return "yes" if value else "no"
     if isinstance(value, datetime):
         return value.astimezone().strftime("%Y-%m-%d %H:%M:%S")
-    return shown(value)
+    return sanitize(value)
 
 
 def _draw(
@@ -125,10 +125,11 @@ def _draw(
     prose: Sequence[bool],
     title: str,
 ) -> bool:
-    """Only what has several words is broken into lines: half an address is no use to anybody.
+    """Draw a table with rich, or return False if rich is not installed.
 
-    A table that is too wide gives up its frame, its empty columns and its wide gaps, in this order;
-    then the terminal breaks its lines.
+    Only columns of free text are wrapped, because a broken address cannot be copied. A table that
+    is too wide loses its frame, then its empty columns, then its wide gaps. After that, the
+    terminal wraps the lines.
     """
     try:
         from rich import box
@@ -192,16 +193,16 @@ def _aligned(row: Sequence[str], widths: Sequence[int], right: Sequence[bool]) -
 
 
 class RunningTable:
-    """A table whose rows are printed as they come. A column widens when it has to."""
+    """A table whose rows are printed as they arrive. Columns widen as needed."""
 
     def __init__(self, columns: Mapping[str, object]) -> None:
-        """`columns`: the name of each, and a value as it will probably hold. Prints the head."""
+        """Print the header. `columns` maps each name to a typical value, which sets its width."""
         self._right = [isinstance(value, int) for value in columns.values()]
         self._widths = [len(_cell(value)) for value in columns.values()]
         self.add(*columns)
 
     def add(self, *row: object) -> None:
-        """Columns that are left out at the end are empty."""
+        """Print a row. Trailing cells may be omitted."""
         cells = [_cell(value) for value in row]
         for at, text in enumerate(cells):
             self._widths[at] = max(self._widths[at], len(text))

@@ -1,4 +1,4 @@
-"""`distinv plugins`: what can be chosen, and where it comes from."""
+"""`distinv plugins`: list the available plugins and their packages."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from distinv.cli.problems import DONE
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "plugins",
-        help="list elections, transports and other plugins",
-        description="List what can be plugged in, by kind, with the package it comes from.",
+        help="list the available plugins",
+        description="List the elections, transports and other plugins, with the package that "
+        "provides each.",
     )
     add_json(parser)
     parser.set_defaults(run=run)

@@ -1,4 +1,4 @@
-"""What a command says when it fails, and with which exit status."""
+"""Error messages and exit statuses of failed commands."""
 
 from __future__ import annotations
 
@@ -22,44 +22,44 @@ from distinv.errors import (
 )
 
 DONE = 0
-REFUSED = 1
-WRONG = 2
+REJECTED = 1
+USAGE_ERROR = 2
 UNAVAILABLE = 3
 
 
 _ADVICE: dict[type[DistinvError], str] = {
-    ReservationExpired: "its units are back, reserve them anew",
-    UnknownReservation: "`distinv reservations` lists them",
-    UnknownCount: "`distinv count list` lists them",
-    CountBelowCommitted: "count it again, or release what is firmly reserved",
+    ReservationExpired: "its units were released, so reserve them again",
+    UnknownReservation: "list reservations with `distinv reservations`",
+    UnknownCount: "list stocktakes with `distinv count list`",
+    CountBelowCommitted: "count again, or release the committed reservations",
 }
-"""What to type is not known where the error is made."""
+"""Command-line advice for each error type, which the code that raises it cannot give."""
 _TYPED = {
     "with put_item": "with `distinv items put`",
     "with put_location": "with `distinv locations put`",
 }
-"""Errors name methods, but here is somebody who types commands."""
+"""Replacements that turn the method names in error messages into commands."""
 
 
 class ServerStopped(DistinvError):
-    """A server that had been running stopped by itself."""
+    """A running server stopped unexpectedly."""
 
     code = "server_stopped"
 
 
 def exit_status(error: DistinvError) -> int:
-    """See `distinv.cli.main`."""
+    """Return the exit status for an error, as documented in `distinv.cli.main`."""
     if isinstance(error, Rejected | NotFound | WatchCompacted):
-        return REFUSED
+        return REJECTED
     if isinstance(error, InvalidRequest) and error.seq is not None:
-        return REFUSED  # only the state could tell
+        return REJECTED  # The request was invalid only because of the current state.
     if isinstance(error, Unavailable | OutcomeUnknown | ServerStopped | LogUnavailable):
         return UNAVAILABLE
-    return WRONG
+    return USAGE_ERROR
 
 
 def describe(error: DistinvError) -> dict[str, Any]:
-    """The error as one JSON object; `message` is one line that says what to do."""
+    """Return the error as a JSON object whose `message` is one line, including any advice."""
     fields = plain_error(error)
     return {"code": fields.pop("code"), "message": _message(error), **fields}
 

@@ -1,4 +1,4 @@
-"""The commands about reservations: set units aside, and say what becomes of them."""
+"""Commands that create, extend, commit, release, fulfill and list reservations."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import argparse
 from typing import TYPE_CHECKING
 
 from distinv.cli.inventory import (
-    about_of,
-    add_about,
     add_command,
     add_limit,
     add_local,
+    add_metadata,
+    metadata_of,
     parse_line,
     print_reservations,
+    read_options_of,
     read_pages,
-    reading_of,
 )
 from distinv.cli.options import Commands, count, duration, with_client
 from distinv.cli.output import print_json, say
@@ -27,32 +27,38 @@ if TYPE_CHECKING:
 
 def add_to(commands: Commands) -> None:
     reserve = add_command(
-        commands, "reserve", _reserve, "set units aside for a while: all lines, or none"
+        commands, "reserve", _reserve, "reserve units for a limited time (all lines or none)"
     )
-    reserve.add_argument("line", nargs="+", metavar="SKU=QUANTITY")
-    reserve.add_argument("--location", default="main")
+    reserve.add_argument(
+        "line", nargs="+", metavar="SKU=QUANTITY", help="an item and the quantity to reserve"
+    )
+    reserve.add_argument("--location", default="main", help="location of the stock")
     _add_ttl(reserve)
-    add_about(reserve)
+    add_metadata(reserve)
     for name, text in (
-        ("extend", "hold a reservation for longer"),
-        ("commit", "make a reservation firm: it does not expire any more"),
-        ("release", "give the units of a reservation back"),
-        ("fulfill", "let the units of a reservation go out"),
+        ("extend", "extend the deadline of a reservation"),
+        ("commit", "commit a reservation, so that it no longer expires"),
+        ("release", "cancel a reservation and free its units"),
+        ("fulfill", "ship the units of a reservation"),
     ):
         parser = add_command(commands, name, _decide, text)
-        parser.add_argument("reservation", metavar="ID", type=count, help="its number")
+        parser.add_argument("reservation", metavar="ID", type=count, help="reservation id")
         if name == "extend":
             _add_ttl(parser)
         parser.set_defaults(decision=name)
-        add_about(parser)
+        add_metadata(parser)
     found = add_command(
-        commands, "reservations", _reservations, "list reservations, also those that are over"
+        commands, "reservations", _reservations, "list reservations, including closed ones"
     )
-    found.add_argument("reservation", metavar="ID", nargs="?", type=count, help="only this one")
-    found.add_argument("--state", help="held, committed, fulfilled, released or expired")
-    found.add_argument("--sku")
-    found.add_argument("--reference", help="the order or other document they were made for")
-    found.add_argument("--newest-first", action="store_true")
+    found.add_argument(
+        "reservation", metavar="ID", nargs="?", type=count, help="show only this reservation"
+    )
+    found.add_argument(
+        "--state", help="filter by state: held, committed, fulfilled, released or expired"
+    )
+    found.add_argument("--sku", help="filter by SKU")
+    found.add_argument("--reference", help="filter by order or other document")
+    found.add_argument("--newest-first", action="store_true", help="list the newest first")
     add_limit(found)
     add_local(found)
 
@@ -62,8 +68,8 @@ def _add_ttl(parser: argparse.ArgumentParser) -> None:
         "--ttl",
         metavar="TIME",
         type=duration,
-        default=900.0,
-        help="how long from now on: seconds, or such as 90s, 15m, 2h, 7d (15m)",
+        default="15m",
+        help="time from now until the reservation expires, such as 90s, 15m, 2h or 7d",
     )
 
 
@@ -72,20 +78,20 @@ def _reserve(options: argparse.Namespace) -> int:
     reservation = with_client(
         options,
         lambda client: client.reserve(
-            lines, ttl=options.ttl, location=options.location, **about_of(options)
+            lines, ttl=options.ttl, location=options.location, **metadata_of(options)
         ),
     )
     return _show(options, reservation)
 
 
 def _decide(options: argparse.Namespace) -> int:
-    about = about_of(options)
+    metadata = metadata_of(options)
 
     async def work(client: InventoryClient) -> Reservation:
         if options.decision == "extend":
-            return await client.extend(options.reservation, ttl=options.ttl, **about)
+            return await client.extend(options.reservation, ttl=options.ttl, **metadata)
         decide = {"commit": client.commit, "release": client.release, "fulfill": client.fulfill}
-        return await decide[options.decision](options.reservation, **about)
+        return await decide[options.decision](options.reservation, **metadata)
 
     return _show(options, with_client(options, work))
 
@@ -94,7 +100,7 @@ def _reservations(options: argparse.Namespace) -> int:
     if options.reservation is not None:
         reservation = with_client(
             options,
-            lambda client: client.get_reservation(options.reservation, **reading_of(options)),
+            lambda client: client.get_reservation(options.reservation, **read_options_of(options)),
         )
         return _show(options, reservation)
     rows, seq = read_pages(
@@ -106,7 +112,7 @@ def _reservations(options: argparse.Namespace) -> int:
             newest_first=options.newest_first,
             after=after,
             limit=limit,
-            **reading_of(options),
+            **read_options_of(options),
         ),
     )
     if options.json:
@@ -121,6 +127,9 @@ def _show(options: argparse.Namespace, reservation: Reservation) -> int:
         print_json(reservation)
     else:
         if reservation.replayed:
-            say("the key had been used: this is the reservation of then as it is now")
+            say(
+                "the idempotency key was already used; showing the current state of that "
+                "reservation"
+            )
         print_reservations([reservation])
     return DONE

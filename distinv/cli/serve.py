@@ -1,4 +1,4 @@
-"""`distinv serve`: run one server until it is told to stop."""
+"""`distinv serve`: run one server until it is stopped."""
 
 from __future__ import annotations
 
@@ -42,48 +42,67 @@ def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "serve",
         help="run a server",
-        description="Run one server of a cluster. It finds the others by itself; SIGTERM and "
-        "SIGINT hand leadership over and stop it. The log goes to standard error.",
+        description="Run one server of a cluster. It discovers the other servers automatically, "
+        "and logs to standard error. On SIGTERM or SIGINT it transfers leadership "
+        "and stops.",
     )
     parser.add_argument(
-        "--data", metavar="DIR", required=True, help="the directory with all that it must keep"
+        "--data", metavar="DIR", required=True, help="directory for the server's persistent data"
     )
-    parser.add_argument("--name", help="the server's name (the last part of DIR)")
+    parser.add_argument("--name", help="server name (default: the last component of DIR)")
     parser.add_argument(
-        "--expect", metavar="N", type=count, help="wait for N servers before the cluster is born"
+        "--expect",
+        metavar="N",
+        type=count,
+        help="wait for N servers before bootstrapping the cluster (default: use the servers that "
+        "are found)",
     )
     parser.add_argument(
         "--log",
         metavar="URL",
-        help="keep the log in a service, and elect nobody: postgresql://HOST/DATABASE or "
+        help="use a shared log instead of electing a leader: postgresql://HOST/DATABASE or "
         "nats://HOST:4222",
     )
-    parser.add_argument("--election", metavar="NAME", default="bully", help="bully, ring, …")
-    parser.add_argument("--multicast", metavar="NAME", default="fanout", help="fanout, group, …")
-    parser.add_argument("--storage", metavar="NAME", default="journal", help="journal, memory, …")
     parser.add_argument(
-        "--preempt", action="store_true", help="take leadership over from a lower id"
+        "--election", metavar="NAME", default="bully", help="election plugin, such as bully or ring"
+    )
+    parser.add_argument(
+        "--multicast",
+        metavar="NAME",
+        default="fanout",
+        help="multicast plugin, such as fanout or group",
+    )
+    parser.add_argument(
+        "--storage",
+        metavar="NAME",
+        default="journal",
+        help="storage plugin, such as journal or memory",
+    )
+    parser.add_argument(
+        "--preempt", action="store_true", help="take over leadership from a server with a lower id"
     )
     parser.add_argument(
         "--bind",
         metavar="HOST:PORT",
-        help="where to listen (every interface with a key, else loopback; port 4747, or another "
-        "one if that is taken)",
+        help="address to listen on (default: all interfaces with a key, otherwise loopback; "
+        "port 4747 if it is free)",
     )
     parser.add_argument(
         "--advertise",
         metavar="HOST:PORT",
-        help="with --log: where clients reach this server, behind a published port or NAT (its "
-        "own addresses; the port it listens on)",
+        help="with --log, the address at which clients reach this server through a published "
+        "port or NAT (default: the server's own addresses and port)",
     )
     parser.add_argument(
-        "--metrics", metavar="HOST:PORT", help="serve /metrics, /healthz and /readyz there"
+        "--metrics",
+        metavar="HOST:PORT",
+        help="serve /metrics, /healthz and /readyz on this address",
     )
     add_monitoring(parser)
     parser.add_argument(
         "--until-stdin-closes",
         action="store_true",
-        help="also stop when standard input ends: for a program that starts servers",
+        help="also stop when standard input closes, for programs that spawn servers",
     )
     add_json(parser)
     add_network(parser)
@@ -114,7 +133,7 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
 
     from distinv.runtime.cluster import Cluster
 
-    gc.freeze()  # Modules live until the end: collections, also the one at exit, can skip them.
+    gc.freeze()  # Modules live until exit, so garbage collections can skip them.
     cluster = Cluster(
         options.cluster,
         data_dir=options.data,
@@ -136,7 +155,7 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
         plugins=plugins,
         log=options.log,
     )
-    # A signal that comes while the server is being opened waits until it can be stopped.
+    # A signal that arrives during startup is queued until the server can be stopped.
     with anyio.open_signal_receiver(*_stopping_signals()) as signals:
         async with cluster:
             _announce(options, "listening", cluster)
@@ -147,13 +166,13 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
                 group.start_soon(_announce_ready, options, cluster)
                 try:
                     await cluster.serve()
-                except Exception as error:  # the log has the traceback already
+                except Exception as error:  # The traceback has already been logged.
                     raise ServerStopped(str(error) or repr(error)) from None
             _announce(options, "stopped", cluster)
 
 
 def _stopping_signals() -> list[signal.Signals]:
-    """SIGHUP says that the terminal was closed; `nohup` has it ignored, and so it stays."""
+    """Return the signals that stop the server, omitting SIGHUP if `nohup` has disabled it."""
     ignored = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return [signal.SIGTERM, signal.SIGINT, *([] if ignored else [signal.SIGHUP])]
 
@@ -164,8 +183,8 @@ async def _stop_on_signal(
     async for number in signals:
         if not cluster.stopping:
             group.start_soon(cluster.stop)
-        elif number != signal.SIGHUP:  # which comes twice, from the shell and from the system
-            os._exit(128 + number)  # asked twice: at once
+        elif number != signal.SIGHUP:  # SIGHUP arrives twice, from the shell and from the kernel.
+            os._exit(128 + number)  # A second signal forces an immediate exit.
 
 
 async def _stop_on_end_of_input(cluster: Cluster) -> None:
@@ -179,7 +198,7 @@ async def _stop_on_end_of_input(cluster: Cluster) -> None:
 
 
 async def _announce_ready(options: argparse.Namespace, cluster: Cluster) -> None:
-    with suppress(Exception):  # `serve` tells
+    with suppress(Exception):  # `serve` reports any failure.
         await cluster.ready()
         _announce(options, "ready", cluster)
 
@@ -187,7 +206,7 @@ async def _announce_ready(options: argparse.Namespace, cluster: Cluster) -> None
 def _announce(options: argparse.Namespace, event: str, cluster: Cluster) -> None:
     if not options.json:
         return
-    told: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "event": event,
         "cluster": cluster.name,
         "name": cluster.server_name,
@@ -195,4 +214,4 @@ def _announce(options: argparse.Namespace, event: str, cluster: Cluster) -> None
         "address": cluster.address,
         "pid": os.getpid(),
     }
-    print_json(told)
+    print_json(fields)

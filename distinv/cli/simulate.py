@@ -1,4 +1,4 @@
-"""`distinv simulate`: whole clusters in virtual time, torn apart by plan and checked."""
+"""`distinv simulate`: run whole clusters in virtual time, inject faults and check the results."""
 
 from __future__ import annotations
 
@@ -14,56 +14,74 @@ from distinv.errors import ConfigError
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "simulate",
-        help="look for faults of the protocol in virtual time",
-        description="Run whole clusters and clients in virtual time, under loss, partitions, "
-        "crashes, bad disks and hostile elections, and check every answer. A seed is a run, bit "
-        "for bit.",
+        help="test the protocol with simulated faults",
+        description="Run whole clusters and their clients in virtual time, with packet loss, "
+        "partitions, crashes, faulty disks and hostile elections, and check every "
+        "response. A seed reproduces its run exactly.",
     )
     which = parser.add_mutually_exclusive_group()
     which.add_argument(
         "--seeds",
         metavar="A:B",
         type=_seeds,
-        help="from A up to B (100 that nobody has used, and it says which)",
+        help="run seeds A to B, excluding B (default: 100 new seeds, whose range is printed)",
     )
-    which.add_argument("--seed", metavar="N", type=_seed, help="one seed: prints its plan")
+    which.add_argument(
+        "--seed", metavar="N", type=_seed, help="run a single seed and print its plan"
+    )
     parser.add_argument(
         "--schedule",
         metavar="NAME",
-        help="tell this story in the worlds of the seeds; `all` tells each, `list` names them",
+        help="run this scripted scenario with each seed; `all` runs every scenario, and `list` "
+        "lists them",
     )
     parser.add_argument(
         "--set",
         metavar="NAME=VALUE",
         action="append",
         default=[],
-        help="change the plans, such as multicast=group",
+        help="override a setting of the plans, such as multicast=group (can be repeated)",
     )
     bug = parser.add_mutually_exclusive_group()
     bug.add_argument(
-        "--canary", action="store_true", help="break the core on purpose: a seed must fail"
+        "--canary",
+        action="store_true",
+        help="inject a known bug into the core, which some seed must detect",
     )
-    bug.add_argument("--plant", metavar="BUG", help="break it in another way")
-    many = parser.add_argument_group("many seeds")
-    many.add_argument("--jobs", metavar="J", type=count, help="processes (one per core)")
+    bug.add_argument("--plant", metavar="BUG", help="inject the named bug")
+    many = parser.add_argument_group("multiple seeds")
     many.add_argument(
-        "--record", metavar="FILE", type=Path, help="remember there what was run, and go on from it"
+        "--jobs", metavar="J", type=count, help="number of processes (default: one per core)"
     )
-    many.add_argument("--first", action="store_true", help="stop at the first seeds that fail")
-    one = parser.add_argument_group("one seed")
-    one.add_argument("--trace", action="store_true", help="tell its story")
-    one.add_argument("--shrink", action="store_true", help="find a smaller run that fails as well")
+    many.add_argument(
+        "--record",
+        metavar="FILE",
+        type=Path,
+        help="record progress in this file, and resume from it",
+    )
+    many.add_argument("--first", action="store_true", help="stop at the first failure")
+    one = parser.add_argument_group("single seed")
+    one.add_argument("--trace", action="store_true", help="print a trace of the run")
     one.add_argument(
-        "--faults", metavar="N,N", type=_numbers, help="only these of the plan's faults, or none"
+        "--shrink", action="store_true", help="search for a smaller run that also fails"
     )
     one.add_argument(
-        "--diagram", metavar="FILE.svg", type=Path, help="draw its servers, messages and leaders"
+        "--faults",
+        metavar="N,N",
+        type=_numbers,
+        help="inject only these faults of the plan, or `none` (default: all)",
+    )
+    one.add_argument(
+        "--diagram",
+        metavar="FILE.svg",
+        type=Path,
+        help="draw the servers, messages and leaders in this SVG file",
     )
     one.add_argument(
         "--window",
         metavar="FROM:TO",
         type=_window,
-        help="draw this part of it, in seconds (a part in which the leader changes)",
+        help="time range to draw, in seconds (default: a range with a leader change)",
     )
     add_json(parser)
     parser.set_defaults(run=run)
@@ -78,13 +96,13 @@ def run(options: argparse.Namespace) -> int:
     if options.seed is None:
         if options.trace or options.shrink or options.diagram or options.faults is not None:
             raise ConfigError(
-                "--trace, --shrink, --diagram and --faults need a single seed: --seed N"
+                "--trace, --shrink, --diagram and --faults require a single seed (--seed N)"
             )
         return _run_many(options, plant)
     if options.record or options.first:
-        raise ConfigError("--record and --first are for many seeds: --seeds A:B")
+        raise ConfigError("--record and --first require multiple seeds (--seeds A:B)")
     if options.window and not options.diagram:
-        raise ConfigError("--window is the part that is drawn: add --diagram FILE.svg")
+        raise ConfigError("--window requires --diagram FILE.svg")
     from distinv.testing.simulator import trace
     from distinv.testing.simulator.pictures.diagram import Window
 
@@ -108,12 +126,12 @@ def _run_many(options: argparse.Namespace, plant: str | None) -> int:
 
     schedules = list(SCHEDULES) if options.schedule == "all" else [options.schedule]
     if len(schedules) > 1 and options.record:
-        raise ConfigError("--record is for one schedule: name it")
+        raise ConfigError("--record cannot be combined with --schedule all")
     seeds, failed = options.seeds, 0
     if seeds is None:
         seeds = campaign.fresh_seeds(int(time.time()))
         if not options.json:
-            say(f"new seeds; to run them again: --seeds {seeds.start}:{seeds.stop}")
+            say(f"using new seeds; repeat this run with --seeds {seeds.start}:{seeds.stop}")
     for schedule in schedules:
         if len(schedules) > 1 and not options.json:
             say(f"schedule {schedule}")
@@ -144,11 +162,11 @@ def _seeds(text: str) -> range:
     try:
         found = range(int(first), int(last))
     except ValueError:
-        raise argparse.ArgumentTypeError("give A:B, such as 0:2000") from None
+        raise argparse.ArgumentTypeError("expected A:B, such as 0:2000") from None
     if found.start < 0:
-        raise argparse.ArgumentTypeError("seeds are numbers from 0 on")
+        raise argparse.ArgumentTypeError("seeds must be non-negative numbers")
     if not found:
-        raise argparse.ArgumentTypeError("there is no seed in it")
+        raise argparse.ArgumentTypeError("the range is empty")
     return found
 
 
@@ -156,21 +174,21 @@ def _seed(text: str) -> int:
     try:
         seed = int(text)
     except ValueError:
-        raise argparse.ArgumentTypeError("give a number, such as 7") from None
+        raise argparse.ArgumentTypeError("expected a number, such as 7") from None
     if seed < 0:
-        raise argparse.ArgumentTypeError("seeds are numbers from 0 on")
+        raise argparse.ArgumentTypeError("seeds must be non-negative numbers")
     return seed
 
 
 def _window(text: str) -> tuple[int, int]:
-    """In microseconds."""
+    """Parse FROM:TO in seconds, and return both times in microseconds."""
     since, _, until = text.partition(":")
     try:
         since_us, until_us = round(float(since) * 1e6), round(float(until) * 1e6)
     except (ValueError, OverflowError):
-        raise argparse.ArgumentTypeError("give FROM:TO in seconds, such as 2.5:4") from None
+        raise argparse.ArgumentTypeError("expected FROM:TO in seconds, such as 2.5:4") from None
     if not 0 <= since_us < until_us:
-        raise argparse.ArgumentTypeError("it begins at 0 or later, and ends after it began")
+        raise argparse.ArgumentTypeError("FROM must be at least 0 and less than TO")
     return since_us, until_us
 
 
@@ -178,4 +196,4 @@ def _numbers(text: str) -> tuple[int, ...]:
     try:
         return () if text == "none" else tuple(int(number) for number in text.split(","))
     except ValueError:
-        raise argparse.ArgumentTypeError("give numbers such as 3,7, or none") from None
+        raise argparse.ArgumentTypeError("expected numbers such as 3,7, or none") from None

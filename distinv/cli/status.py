@@ -1,10 +1,11 @@
-"""`distinv status`: who leads, who follows, who has no quorum, and how far each server has come."""
+"""`distinv status`: show each server's role, progress and quorum state."""
 
 from __future__ import annotations
 
 import argparse
 from typing import TYPE_CHECKING
 
+from distinv.cli.help import describe_default
 from distinv.cli.options import Commands, add_client, with_client
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, UNAVAILABLE
@@ -16,45 +17,49 @@ if TYPE_CHECKING:
 COLUMNS = ("name", "role", "vote", "seq", "index", "lag", "quorum", "address", "state_digest")
 _OF_CONSENSUS = ("vote", "quorum")
 TIME_APART_US = 15_000_000
-"""As for `distinv doctor`."""
-GLANCE_S = 5.0
-"""Who is there answers in milliseconds, on a busy machine in seconds; a digest takes its time."""
+"""Clock difference at which a warning is printed; the same as in `distinv doctor`."""
+STATUS_TIMEOUT_S = 5.0
+"""Default timeout without `--digest`. Even a busy server responds within seconds."""
 SHOWN = 16
-"""Digits of the state digest: enough for eyes. `--json` has all."""
-NOT_CHECKED = "no commit was tested, since the leader runs an earlier release"
+"""Number of digits of the state digest in the table. `--json` prints them all."""
+NOT_CHECKED = "commits were not tested, because the leader runs an older release"
 
 
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "status",
-        help="show the servers, the leader, and how far each has come",
-        description="Ask every server of the cluster that can be found what it is. `lag` is how "
-        "many log entries a server has yet to apply; `quorum` says of one without a leader for how "
-        "long that has been so; `state_digest` is equal at equal index. Exit status 3 when "
-        "nobody leads or nobody answers.",
+        help="show the servers, their roles and their progress",
+        description="Show the status of every server that can be found. `lag` is the number of "
+        "log entries that a server has yet to apply. `quorum` shows how long a "
+        "server has been without a leader. Servers at the same index have the same "
+        "`state_digest`. The exit status is 3 if there is no leader or no server "
+        "responds.",
     )
     parser.add_argument(
         "--check",
         action="store_true",
-        help="a health check: one line, and exit status 0 only if the cluster commits and reads",
+        help="health check: print one line, and exit with 0 only if the cluster can commit and "
+        "read",
     )
     parser.add_argument(
         "--digest",
         action="store_true",
-        help="also the digest of the stock, equal at equal seq: seconds for a million levels",
+        help="also show the inventory digest, which is the same at the same seq; takes seconds "
+        "for a million levels",
     )
     add_client(parser)
+    describe_default(parser, "--timeout", f"{STATUS_TIMEOUT_S:g}, or 10 with --digest")
     parser.set_defaults(run=run)
 
 
 def run(options: argparse.Namespace) -> int:
     timeout = options.timeout
     if timeout is None and not options.digest:
-        timeout = GLANCE_S
+        timeout = STATUS_TIMEOUT_S
     if options.check:
         seq, committed = with_client(options, lambda client: _check(client, timeout))
         caveat = "" if committed else f"; {NOT_CHECKED}"
-        line = f"ok: the cluster {options.cluster} serves, at seq {seq}{caveat}"
+        line = f"ok: cluster {options.cluster} is serving at seq {seq}{caveat}"
         return show_lines(options, {"status": "ok", "seq": seq}, line)
     found = with_client(
         options, lambda client: client.cluster(digest=options.digest, timeout=timeout)
@@ -67,7 +72,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, bool]:
-    """The seq, and whether commits could be checked as well."""
+    """Return the current seq, and whether commits could be checked too."""
     page = await client.list_items(limit=1, timeout=timeout)
     return page.as_of, await client.check_commits(timeout=timeout)
 
@@ -92,15 +97,15 @@ def show(found: ClusterStatus, *, digest: bool = False) -> None:
     for line in (*found.low_disk, *found.forks):
         say(line)
     if len(found.keys) > 1:
-        say("the cluster key is being changed:", *map(describe_key, found.keys))
+        say("a key rotation is in progress:", *map(describe_key, found.keys))
     if abs(found.time_ahead_us or 0) > TIME_APART_US:
-        say("the cluster's time is far from the leader's clock: distinv doctor says what it means")
+        say("the cluster time is far from the leader's clock; run `distinv doctor` for details")
 
 
 def describe_key(key: KeyStatus) -> str:
-    """One line about who has a key and who uses it."""
-    seals = f"used by {', '.join(key.sealed_by)}" if key.sealed_by else "understood"
-    clients = f"by clients: {key.clients_text}" if key.clients else "by no client heard so far"
+    """Return a line that lists the servers and clients that use a key."""
+    seals = f"used by {', '.join(key.sealed_by)}" if key.sealed_by else "accepted"
+    clients = f"clients: {key.clients_text}" if key.clients else "no clients seen so far"
     return f"{key.fingerprint}: {seals}; {clients}"
 
 
@@ -108,15 +113,15 @@ def headline(found: ClusterStatus) -> str:
     if found.log is not None:
         serving = sum(server.role == "relay" for server in found.servers)
         return (
-            f"cluster {found.name} ({found.cluster_id:016x}) on {found.log}: "
-            f"{serving} of {len(found.servers)} servers serve"
+            f"cluster {found.name} ({found.cluster_id:016x}) on {found.log}: {serving} of "
+            f"{len(found.servers)} servers are serving"
         )
-    leader = f"{found.leader} leads" if found.leader else "nobody leads"
+    leader = f"leader {found.leader}" if found.leader else "no leader"
     return f"cluster {found.name} ({found.cluster_id:016x}): {leader}, term {found.term}"
 
 
 def row(server: ServerStatus) -> tuple[object, ...]:
-    """One line of the table, in the order of its columns, the digest last."""
+    """Return a server's table row: the values of `COLUMNS`, then the digest."""
     host_port = f"{server.address[0]}:{server.address[1]}" if server.address else ""
     return (
         server.name,

@@ -1,4 +1,4 @@
-"""The commands about the stock itself: look at it, move it, read its ledger."""
+"""Commands that manage items and locations, query and move stock, and read the ledger."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 from distinv.cli.inventory import (
     LEVEL_COLUMNS,
-    about_of,
-    add_about,
     add_command,
     add_limit,
     add_local,
+    add_metadata,
+    metadata_of,
     parse_line,
+    read_options_of,
     read_pages,
-    reading_of,
     show,
     show_receipt,
 )
@@ -38,104 +38,158 @@ _LEDGER_COLUMNS = (
 
 def add_to(commands: Commands) -> None:
     _add_catalogue(commands)
-    _add_looks(commands)
+    _add_queries(commands)
     _add_moves(commands)
 
 
-# --- what the commands take -------------------------------------------------------------------
+# --- parsers ----------------------------------------------------------------------------------
 
 
 def _add_catalogue(commands: Commands) -> None:
-    items = add_command(commands, "items", _items, "list items, or put, show or delete one")
+    items = add_command(commands, "items", _items, "list, create, update, show or delete items")
     items.add_argument(
-        "action", nargs="?", choices=("list", "put", "show", "delete"), default="list"
+        "action",
+        nargs="?",
+        choices=("list", "put", "show", "delete"),
+        default="list",
+        help="action; put creates or updates an item",
     )
-    items.add_argument("sku", nargs="?")
-    items.add_argument("--prefix", default="", help="list only skus that begin with it")
+    items.add_argument("sku", metavar="SKU", nargs="?", help="item to put, show or delete")
+    items.add_argument(
+        "--prefix", default="", help="with list, only SKUs that start with this prefix"
+    )
     add_limit(items)
-    items.add_argument("--name", help="put: what it is called")
-    items.add_argument("--unit", help="put: what is counted, such as kg (each)")
-    items.add_argument("--scale", type=whole, help="put: decimal places of a quantity (0)")
+    items.add_argument("--name", help="with put, the name of the item")
+    items.add_argument(
+        "--unit", help="with put, the unit of measure, such as kg (default: `each` for a new item)"
+    )
+    items.add_argument(
+        "--scale",
+        type=whole,
+        help="with put, the decimal places of a quantity (default: 0 for a new item)",
+    )
     items.add_argument(
         "--discontinued",
         action=argparse.BooleanOptionalAction,
         default=None,
-        help="put: nothing more of it is received",
+        help="with put, whether to stop receiving the item (default: unchanged)",
     )
-    items.add_argument("--if-version", type=whole, help="put, delete: only if this is its version")
-    add_about(items)
-    places = add_command(commands, "locations", _locations, "list locations, or put or delete one")
-    places.add_argument("action", nargs="?", choices=("list", "put", "delete"), default="list")
-    places.add_argument("name", nargs="?")
-    sellable = places.add_mutually_exclusive_group()
+    items.add_argument(
+        "--if-version", type=whole, help="with put or delete, require the item to have this version"
+    )
+    add_metadata(items)
+    locations = add_command(
+        commands, "locations", _locations, "list, create, update or delete locations"
+    )
+    locations.add_argument(
+        "action",
+        nargs="?",
+        choices=("list", "put", "delete"),
+        default="list",
+        help="action; put creates or updates a location",
+    )
+    locations.add_argument("name", metavar="NAME", nargs="?", help="location to put or delete")
+    sellable = locations.add_mutually_exclusive_group()
     for flag, text in (
-        ("--sellable", "put: on sale; the default, which warns if it reopens a location"),
-        ("--not-sellable", "put: for quarantine and such"),
-        ("--if-missing", "put: create it as sellable, and leave an existing one as it is"),
+        (
+            "--sellable",
+            "with put, allow sales from the location; this is the default, which prints a "
+            "warning if it reopens a location",
+        ),
+        ("--not-sellable", "with put, block sales from the location, as for quarantine"),
+        (
+            "--if-missing",
+            "with put, create a sellable location, but leave an existing one unchanged",
+        ),
     ):
         sellable.add_argument(flag, action="store_true", help=text)
-    add_about(places)
+    add_metadata(locations)
 
 
-def _add_looks(commands: Commands) -> None:
-    level = add_command(commands, "level", _level, "show the stock of one sku at one location")
-    level.add_argument("sku")
-    level.add_argument("--location", default="main")
+def _add_queries(commands: Commands) -> None:
+    level = add_command(commands, "level", _level, "show the stock of one SKU at one location")
+    level.add_argument("sku", metavar="SKU", help="item to show")
+    level.add_argument("--location", default="main", help="location of the stock")
     add_local(level)
     levels = add_command(
-        commands, "levels", _levels, "show the stock of several skus, or list all of it"
+        commands, "levels", _levels, "show the stock of several SKUs, or list all stock"
     )
-    levels.add_argument("sku", nargs="*", help="these, in one consistent cut; else a list")
-    levels.add_argument("--location", help="only at this location")
-    levels.add_argument("--prefix", default="", help="list only skus that begin with it")
-    levels.add_argument("--below", type=whole, help="list only where less than this is available")
+    levels.add_argument(
+        "sku",
+        metavar="SKU",
+        nargs="*",
+        help="SKUs to read in one consistent snapshot (default: list all)",
+    )
+    levels.add_argument(
+        "--location", help="only this location (default: main if SKUs are given, otherwise all)"
+    )
+    levels.add_argument("--prefix", default="", help="list only SKUs that start with this prefix")
+    levels.add_argument(
+        "--below", type=whole, help="list only levels with fewer units available than this"
+    )
     add_limit(levels)
     add_local(levels)
-    ledger = add_command(commands, "ledger", _ledger, "show what moved the stock, line by line")
-    ledger.add_argument("--sku")
-    ledger.add_argument("--location")
-    ledger.add_argument("--reference", help="the order, invoice or other document")
-    ledger.add_argument("--since", type=_since, help="a seq, or a time such as 2026-01-31T08:00")
-    ledger.add_argument("--newest-first", action="store_true")
+    ledger = add_command(commands, "ledger", _ledger, "show the history of stock movements")
+    ledger.add_argument("--sku", help="filter by SKU")
+    ledger.add_argument("--location", help="filter by location")
+    ledger.add_argument("--reference", help="filter by order, invoice or other document")
+    ledger.add_argument(
+        "--since", type=_since, help="start at this seq, or at a time such as 2026-01-31T08:00"
+    )
+    ledger.add_argument("--newest-first", action="store_true", help="list the newest first")
     add_limit(ledger)
     add_local(ledger)
-    digest = add_command(commands, "digest", _digest, "show the fingerprint of all stock")
+    digest = add_command(commands, "digest", _digest, "show the digest (fingerprint) of all stock")
     add_local(digest)
     resolve = add_command(
-        commands, "resolve", _resolve, "ask what became of a command whose outcome was unknown"
+        commands, "resolve", _resolve, "look up a command whose outcome is unknown"
     )
     which = resolve.add_mutually_exclusive_group(required=True)
-    which.add_argument("idempotency_key", metavar="KEY", nargs="?")
     which.add_argument(
-        "--all", action="store_true", help="finish all interrupted orders over several partitions"
+        "idempotency_key", metavar="KEY", nargs="?", help="idempotency key of the command"
+    )
+    which.add_argument(
+        "--all", action="store_true", help="finish all interrupted orders that span partitions"
     )
 
 
 def _add_moves(commands: Commands) -> None:
     for name, text in (
-        ("receive", "add what came in"),
-        ("ship", "take what goes out: all lines, or none"),
-        ("adjust", "correct by signed quantities"),
+        ("receive", "add incoming goods to the stock"),
+        ("ship", "remove outgoing goods from stock (all lines or none)"),
+        ("adjust", "correct the stock by positive or negative quantities"),
     ):
         parser = add_command(commands, name, _move, text)
-        parser.add_argument("line", nargs="+", metavar="SKU=QUANTITY")
-        parser.add_argument("--location", default="main")
+        parser.add_argument(
+            "line", nargs="+", metavar="SKU=QUANTITY", help="an item and its quantity"
+        )
+        parser.add_argument("--location", default="main", help="location of the stock")
         parser.set_defaults(move=name)
-        add_about(parser)
+        add_metadata(parser)
     transfer = add_command(
         commands, "transfer", _transfer, "move stock from one location to another"
     )
-    transfer.add_argument("line", nargs="+", metavar="SKU=QUANTITY")
-    transfer.add_argument("--from", dest="source", metavar="LOCATION", required=True)
-    transfer.add_argument("--to", dest="destination", metavar="LOCATION", required=True)
-    add_about(transfer)
-    reverse = add_command(commands, "reverse", _reverse, "undo what an earlier command has moved")
-    reverse.add_argument("seq", metavar="SEQ", type=count, help="its seq, as the ledger has it")
-    add_about(reverse)
+    transfer.add_argument(
+        "line", nargs="+", metavar="SKU=QUANTITY", help="an item and its quantity"
+    )
+    transfer.add_argument(
+        "--from", dest="source", metavar="LOCATION", required=True, help="source location"
+    )
+    transfer.add_argument(
+        "--to", dest="destination", metavar="LOCATION", required=True, help="destination location"
+    )
+    add_metadata(transfer)
+    reverse = add_command(
+        commands, "reverse", _reverse, "undo the stock movements of an earlier command"
+    )
+    reverse.add_argument(
+        "seq", metavar="SEQ", type=count, help="seq of the command, as shown in the ledger"
+    )
+    add_metadata(reverse)
 
 
 def _since(text: str) -> int | datetime:
-    """A time without a zone is this machine's."""
+    """Parse a seq or an ISO 8601 time. A time without a zone is local time."""
     try:
         return int(text) if text.isdigit() else datetime.fromisoformat(text).astimezone()
     except ValueError:
@@ -144,12 +198,12 @@ def _since(text: str) -> int | datetime:
         ) from None
 
 
-# --- what they do -----------------------------------------------------------------------------
+# --- handlers ---------------------------------------------------------------------------------
 
 
 def _needed(value: str | None, what: str, options: argparse.Namespace) -> str:
     if value is None:
-        raise InvalidRequest(f"{options.action} needs {what}")
+        raise InvalidRequest(f"{options.action} requires {what}")
     return value
 
 
@@ -159,12 +213,12 @@ def _items(options: argparse.Namespace) -> int:
             options, lambda client, after, limit: client.list_items(options.prefix, after, limit)
         )
         return show(options, {"items": rows, "as_of": seq}, _ITEM_COLUMNS, rows)
-    sku = _needed(options.sku, "a sku", options)
+    sku = _needed(options.sku, "a SKU", options)
     if options.action == "delete":
         receipt = with_client(
             options,
             lambda client: client.delete_item(
-                sku, if_version=options.if_version, **about_of(options)
+                sku, if_version=options.if_version, **metadata_of(options)
             ),
         )
         return show_receipt(options, receipt)
@@ -182,7 +236,7 @@ async def _item(client: InventoryClient, options: argparse.Namespace, sku: str) 
         scale=options.scale,
         discontinued=options.discontinued,
         if_version=options.if_version,
-        **about_of(options),
+        **metadata_of(options),
     )
 
 
@@ -195,7 +249,9 @@ def _locations(options: argparse.Namespace) -> int:
     if options.action == "delete":
         return show_receipt(
             options,
-            with_client(options, lambda client: client.delete_location(name, **about_of(options))),
+            with_client(
+                options, lambda client: client.delete_location(name, **metadata_of(options))
+            ),
         )
     location = with_client(options, lambda client: _put_location(client, options, name))
     return show(options, location, columns, [location])
@@ -208,15 +264,15 @@ async def _put_location(
 
     if options.sellable or options.not_sellable or options.if_missing:
         sellable = None if options.if_missing else options.sellable
-        return await client.put_location(name, sellable=sellable, **about_of(options))
+        return await client.put_location(name, sellable=sellable, **metadata_of(options))
     with warnings.catch_warnings(
         record=True, action="always", category=LocationReopenedWarning
     ) as caught:
-        location = await client.put_location(name, **about_of(options))
+        location = await client.put_location(name, **metadata_of(options))
     if any(each.category is LocationReopenedWarning for each in caught):
         say(
-            f"warning: {name} was not sellable, and is on sale now. --not-sellable closes it "
-            "again; --if-missing leaves an existing location as it is.",
+            f"warning: location {name} was not sellable and is now sellable. Use --not-sellable "
+            "to close it again, or --if-missing to leave existing locations unchanged.",
             to=sys.stderr,
         )
     return location
@@ -224,13 +280,14 @@ async def _put_location(
 
 def _level(options: argparse.Namespace) -> int:
     level = with_client(
-        options, lambda client: client.level(options.sku, options.location, **reading_of(options))
+        options,
+        lambda client: client.level(options.sku, options.location, **read_options_of(options)),
     )
     return show(options, level, LEVEL_COLUMNS, [level])
 
 
 def _levels(options: argparse.Namespace) -> int:
-    reading = reading_of(options)
+    reading = read_options_of(options)
     if options.sku:
         keys = [(sku, options.location or "main") for sku in options.sku]
         rows = list(with_client(options, lambda client: client.levels(keys, **reading)))
@@ -256,14 +313,14 @@ def _ledger(options: argparse.Namespace) -> int:
             newest_first=options.newest_first,
             after=after,
             limit=limit,
-            **reading_of(options),
+            **read_options_of(options),
         ),
     )
     return show(options, {"ledger": rows, "as_of": seq}, _LEDGER_COLUMNS, rows)
 
 
 def _digest(options: argparse.Namespace) -> int:
-    digest = with_client(options, lambda client: client.digest(**reading_of(options)))
+    digest = with_client(options, lambda client: client.digest(**read_options_of(options)))
     return show_lines(
         options, {"digest": digest.value, "seq": digest.seq}, f"{digest.value} at seq {digest.seq}"
     )
@@ -277,12 +334,12 @@ def _resolve(options: argparse.Namespace) -> int:
         raise found
     if found is not None:
         return show_receipt(options, found)
-    return show_lines(options, {"receipt": None}, "it has not been applied")
+    return show_lines(options, {"receipt": None}, "the command has not been applied")
 
 
 def _finish_orders(options: argparse.Namespace) -> int:
     if options.partitions is None:
-        raise InvalidRequest("--all finishes orders over several partitions: give --partitions")
+        raise InvalidRequest("--all requires --partitions")
     report = with_partitions(options, lambda client: client.finish_orders())
     line = f"unfinished orders: {report.sold} sold, {report.released} released"
     return show_lines(options, {"sold": report.sold, "released": report.released}, line)
@@ -290,11 +347,11 @@ def _finish_orders(options: argparse.Namespace) -> int:
 
 def _move(options: argparse.Namespace) -> int:
     lines = [parse_line(text) for text in options.line]
-    about = about_of(options)
+    metadata = metadata_of(options)
 
     async def work(client: InventoryClient) -> Receipt:
         command = {"receive": client.receive, "ship": client.ship, "adjust": client.adjust}
-        return await command[options.move](lines, location=options.location, **about)
+        return await command[options.move](lines, location=options.location, **metadata)
 
     return show_receipt(options, with_client(options, work))
 
@@ -304,12 +361,14 @@ def _transfer(options: argparse.Namespace) -> int:
     receipt = with_client(
         options,
         lambda client: client.transfer(
-            lines, options.source, options.destination, **about_of(options)
+            lines, options.source, options.destination, **metadata_of(options)
         ),
     )
     return show_receipt(options, receipt)
 
 
 def _reverse(options: argparse.Namespace) -> int:
-    receipt = with_client(options, lambda client: client.reverse(options.seq, **about_of(options)))
+    receipt = with_client(
+        options, lambda client: client.reverse(options.seq, **metadata_of(options))
+    )
     return show_receipt(options, receipt)

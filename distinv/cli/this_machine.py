@@ -1,4 +1,4 @@
-"""What `distinv doctor` finds on the machine on which it runs."""
+"""Checks that `distinv doctor` runs on the local machine."""
 
 from __future__ import annotations
 
@@ -8,47 +8,45 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from distinv.cli.diagnosis import Finding, bad, by_the_way
+from distinv.cli.diagnosis import Finding, bad, note
 from distinv.discovery.reach import reachability_problem
 from distinv.transport.api import Address
 from distinv.transport.resolve import NameNotFound, resolve
 
 SOCKETS = Path("/proc/net/udp")
-"""Of all programs, on Linux: see `proc(5)`."""
+"""Linux's list of all UDP sockets; see `proc(5)`."""
 
 
-def look_around(port: int, *, here_only: bool) -> list[Finding]:
-    """Why nobody on other machines can be reached, and servers whose address has gone.
+def check_machine(port: int, *, local_only: bool) -> list[Finding]:
+    """Report a missing IPv4 network, and sockets bound to an address the machine has lost.
 
-    `port`: the one that servers take. `here_only`: other machines are not searched.
+    `port` is the port that servers use. `local_only` means that other machines are not searched.
     """
-    no_address = "" if here_only else reachability_problem("0.0.0.0")
+    no_address = "" if local_only else reachability_problem("0.0.0.0")
     found = [bad(no_address)] if no_address else []
     for host, at in _bound_sockets():
         address = IPv4Address(host)
         if int(address) and not address.is_multicast and reachability_problem(host):
-            finding = bad if at == port else by_the_way
+            finding = bad if at == port else note
             found.append(
                 finding(
-                    f"a program on this machine is bound to {host}:{at}/udp, and the machine does "
-                    "not have that address any more: nobody reaches it. If it is a distinv server, "
-                    "give the machine a fixed address, or start it without --bind"
+                    f"a program is bound to {host}:{at}/udp, but this machine no longer has that "
+                    "address, so the program is unreachable. If it is a distinv server, give "
+                    "the machine a static address or start the server without --bind"
                 )
             )
     return found
 
 
 async def names_not_found(servers: Sequence[Address]) -> list[Finding]:
-    """Of the servers that were given by name."""
+    """Report the server host names that cannot be resolved."""
     found: dict[str, None] = {}
     for host, port in servers:
         try:
             await resolve(host, port)
         except NameNotFound:
             found[host] = None
-    return [
-        bad(f"this machine finds no IPv4 address of {host!r}: is the name right?") for host in found
-    ]
+    return [bad(f"cannot resolve {host!r} to an IPv4 address; check the name") for host in found]
 
 
 def _bound_sockets() -> Sequence[Address]:

@@ -1,18 +1,18 @@
-"""The commands about what is to be ordered anew: say when, and see what is."""
+"""Commands that set reorder points and list low stock."""
 
 from __future__ import annotations
 
 import argparse
 
 from distinv.cli.inventory import (
-    about_of,
-    add_about,
     add_command,
     add_limit,
     add_local,
+    add_metadata,
+    metadata_of,
     parse_line,
+    read_options_of,
     read_pages,
-    reading_of,
     show,
     show_receipt,
 )
@@ -22,25 +22,30 @@ _COLUMNS = ("sku", "available", "reorder_point")
 
 
 def add_to(commands: Commands) -> None:
-    low = add_command(commands, "low-stock", _low_stock, "list what is at its reorder point")
-    low.add_argument("--prefix", default="", help="only skus that begin with it")
+    low = add_command(
+        commands, "low-stock", _low_stock, "list items at or below their reorder point"
+    )
+    low.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
     add_limit(low)
     add_local(low)
-    point = add_command(commands, "reorder-point", _reorder_point, "say when an item is low")
+    point = add_command(
+        commands, "reorder-point", _reorder_point, "set the reorder points of items"
+    )
     point.add_argument(
         "point",
         nargs="+",
         metavar="SKU=QUANTITY",
-        help="low when no more than this is available; none: never",
+        help="an item and the available quantity at which it counts as low; SKU=none removes "
+        "the reorder point",
     )
-    add_about(point)
+    add_metadata(point)
 
 
 def _low_stock(options: argparse.Namespace) -> int:
     rows, seq = read_pages(
         options,
         lambda client, after, limit: client.list_low_stock(
-            options.prefix, after, limit, **reading_of(options)
+            options.prefix, after, limit, **read_options_of(options)
         ),
     )
     return show(options, {"low_stock": rows, "as_of": seq}, _COLUMNS, rows)
@@ -53,12 +58,12 @@ def _reorder_point(options: argparse.Namespace) -> int:
         calls.set_thresholds(sku, reorder_point=point)
         for sku, point in map(_parse_point, options.point)
     ]
-    receipt = with_client(options, lambda client: client.execute(ops, **about_of(options)))
+    receipt = with_client(options, lambda client: client.execute(ops, **metadata_of(options)))
     return show_receipt(options, receipt)
 
 
 def _parse_point(text: str) -> tuple[str, int | None]:
-    """Raises InvalidRequest."""
+    """Parse SKU=QUANTITY or SKU=none. Raises InvalidRequest."""
     sku, equals, point = text.rpartition("=")
     if equals and point == "none":
         return sku, None

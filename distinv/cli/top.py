@@ -1,4 +1,4 @@
-"""`distinv top`: the servers, what is short and what has just moved, as a live view."""
+"""`distinv top`: a live view of the servers, low stock and recent movements."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from distinv.cli.help import describe_default
 from distinv.cli.options import Commands, add_client, positive, require_extra, with_client
-from distinv.cli.output import print_json, shown
+from distinv.cli.output import print_json, sanitize
 from distinv.cli.problems import DONE
 from distinv.errors import Unavailable
 
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 _ROWS_ONCE = 20
 _FIXED_LINES = 9
-"""The headline, the last change of leader, and the headings of three tables."""
+"""Lines used by the headline, the last leader change, and the headings of three tables."""
 _COLOURS = {
     "leader": "green",
     "relay": "green",
@@ -39,17 +40,23 @@ _COLOURS = {
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "top",
-        help="watch the servers and the stock live",
-        description="Show the servers, the articles that are sold out or low, and the latest "
-        "movements, until Ctrl-C. Without a terminal, or with --json, it prints once.",
+        help="show a live view of the servers and the stock",
+        description="Show the servers, sold-out and low items, and the latest movements until "
+        "Ctrl-C. With --json, or if the output is not a terminal, print once and "
+        "exit.",
     )
     parser.add_argument(
-        "search", nargs="?", default="", help="only articles with these words in sku or name"
+        "search",
+        metavar="WORDS",
+        nargs="?",
+        default="",
+        help="only items whose SKU or name contains these words",
     )
     parser.add_argument(
-        "--interval", metavar="SECONDS", type=positive, default=0.5, help="between updates (0.5)"
+        "--interval", metavar="SECONDS", type=positive, default=0.5, help="time between updates"
     )
     add_client(parser)
+    describe_default(parser, "--timeout", "10, and 60 to load the stock when printing once")
     parser.set_defaults(run=run)
 
 
@@ -64,12 +71,12 @@ def run(options: argparse.Namespace) -> int:
 async def _show_once(options: argparse.Namespace, client: InventoryClient) -> None:
     from distinv.client.live import LiveStock
 
-    await client.list_locations()  # its error says why there is no server
+    await client.list_locations()  # If no server responds, this call's error explains why.
     async with LiveStock(client) as stock:
         await stock.wait(timeout=options.timeout or 60)
         copy = stock.copy
         if options.json:
-            skus = [item.sku for item in _articles(copy, options.search, _ROWS_ONCE)]
+            skus = [item.sku for item in _items(copy, options.search, _ROWS_ONCE)]
             available = {sku: copy.available(sku) for sku in skus}
             print_json(
                 {
@@ -99,7 +106,7 @@ async def _show_live(options: argparse.Namespace, client: InventoryClient) -> No
                 try:
                     seqs.append((anyio.current_time(), stock.seq))
                 except Unavailable:
-                    screen.update(Text(shown(f"waiting for the cluster {options.cluster} ...")))
+                    screen.update(Text(sanitize(f"waiting for cluster {options.cluster} ...")))
                 else:
                     (start, first), (end, last) = seqs[0], seqs[-1]
                     rate = (last - first) / (end - start) if end > start else None
@@ -109,8 +116,8 @@ async def _show_live(options: argparse.Namespace, client: InventoryClient) -> No
                 await anyio.sleep(options.interval)
 
 
-def _articles(copy: StockCopy, search: str, count: int) -> list[Item]:
-    """What is sold out, then what is low, then the others."""
+def _items(copy: StockCopy, search: str, count: int) -> list[Item]:
+    """Return up to `count` matching items: sold-out ones first, then low ones, then the rest."""
     found = {
         item.sku: item
         for selection in ("sold-out", "low", "all")
@@ -127,13 +134,13 @@ def _view(
 
     copy, search = stock.copy, options.search
     total, low, out = (copy.find(search, each, 0, 0)[0] for each in ("all", "low", "sold-out"))
-    head = f"{options.cluster}: {total:,} articles, {low:,} low, {out:,} sold out; seq {copy.seq:,}"
-    lines = [Text(shown(head + ("" if rate is None else f", {rate:,.0f} commands/s")), "bold")]
+    head = f"{options.cluster}: {total:,} items, {low:,} low, {out:,} sold out; seq {copy.seq:,}"
+    lines = [Text(sanitize(head + ("" if rate is None else f", {rate:,.0f} commands/s")), "bold")]
     if not stock.is_current:
-        lines.append(Text("the cluster is not serving: this is the last known stock", "bold red"))
+        lines.append(Text("the cluster is unavailable; showing the last known stock", "bold red"))
     elif stock.leader_changes:
         at, name = stock.leader_changes[0]
-        lines.append(Text(shown(f"{at.astimezone():%X} {name} became the leader"), "yellow"))
+        lines.append(Text(sanitize(f"{at.astimezone():%X} {name} became the leader"), "yellow"))
 
     def amount(sku: str, quantity: int, sign: str = "") -> str:
         item = copy.items.get(sku)
@@ -145,9 +152,9 @@ def _view(
         (each.name, each.role or "unknown", "yes" if each.votes else "no", each.lag)
         for each in stock.servers
     ]
-    articles = [
+    items = [
         (item.sku, copy.shortage(item.sku), item.name, amount(item.sku, copy.available(item.sku)))
-        for item in _articles(copy, search, rows)
+        for item in _items(copy, search, rows)
     ]
     movements = (
         (
@@ -162,13 +169,13 @@ def _view(
     return Group(
         *lines,
         _table(("server", "role", "vote", "lag"), servers),
-        _table(("sku", "state", "name", "available"), articles),
-        _table(("time", "movement", "of", "change"), list(islice(movements, rows))),
+        _table(("sku", "state", "name", "available"), items),
+        _table(("time", "movement", "item", "change"), list(islice(movements, rows))),
     )
 
 
 def _table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> RenderableType:
-    """Four columns: the second gives a row its colour, the last is a number."""
+    """Build a four-column table. The second column picks the row's color; the last is numeric."""
     from rich.padding import Padding
     from rich.table import Table
     from rich.text import Text
@@ -177,6 +184,6 @@ def _table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> Renderab
     for at, (column, ratio) in enumerate(zip(columns, (4, 3, 8, 3))):
         table.add_column(column, ratio=ratio, no_wrap=True, justify="right" if at == 3 else "left")
     for row in rows:
-        cells = [Text("" if cell is None else shown(cell)) for cell in row]
+        cells = [Text("" if cell is None else sanitize(cell)) for cell in row]
         table.add_row(*cells, style=_COLOURS.get(str(row[1])))
     return Padding(table, (1, 0, 0, 0))

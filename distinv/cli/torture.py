@@ -1,4 +1,4 @@
-"""`distinv torture`: real servers, every fault there is, and a checker of every answer."""
+"""`distinv torture`: inject faults into real servers, and check every response."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from distinv.cli.options import (
     Commands,
     add_backend,
     add_json,
+    checked_type,
     count,
-    in_words,
     positive,
     probability,
     row_count,
@@ -22,7 +22,7 @@ from distinv.cli.options import (
     whole,
 )
 from distinv.cli.output import print_json, say
-from distinv.cli.problems import DONE, REFUSED
+from distinv.cli.problems import DONE, REJECTED
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -34,67 +34,96 @@ _LINE_CHARS = 100
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "torture",
-        help="look for faults with real servers",
-        description="Start real servers, kill, pause, cut and starve them while clients work, and "
-        "check every answer. Or check a history that was written before.",
+        help="test real servers with injected faults",
+        description="Start real servers, then kill, pause, partition and starve them while "
+        "clients run, and check every response. With --check, verify a previously "
+        "recorded history instead.",
     )
     parser.add_argument(
-        "--duration", metavar="SECONDS", type=positive, default=60.0, help="how long (60)"
+        "--duration", metavar="SECONDS", type=positive, default=60.0, help="length of the run"
     )
     parser.add_argument(
-        "--leader-kills", metavar="N", type=row_count, default=0, help="go on until so many"
+        "--leader-kills",
+        metavar="N",
+        type=row_count,
+        default=0,
+        help="continue until the leader has been killed this many times",
     )
-    parser.add_argument("--servers", metavar="N", type=_servers, default=5, help="how many (5)")
-    parser.add_argument("--clients", metavar="N", type=count, default=3, help="how many (3)")
-    parser.add_argument("--callers", metavar="N", type=count, default=4, help="of each client (4)")
+    parser.add_argument(
+        "--servers", metavar="N", type=_servers, default=5, help="number of servers"
+    )
+    parser.add_argument("--clients", metavar="N", type=count, default=3, help="number of clients")
+    parser.add_argument(
+        "--callers",
+        metavar="N",
+        type=count,
+        default=4,
+        help="number of concurrent callers per client",
+    )
     parser.add_argument(
         "--think",
         metavar="MS",
         type=row_count,
         default=30,
-        help="how long a caller waits before its next call, at most (30)",
+        help="maximum pause between a caller's calls, in milliseconds",
     )
-    parser.add_argument("--election", metavar="NAME", default="bully", help="bully, ring, …")
-    parser.add_argument("--multicast", metavar="NAME", default="fanout", help="fanout, group, …")
+    parser.add_argument(
+        "--election", metavar="NAME", default="bully", help="election plugin, such as bully or ring"
+    )
+    parser.add_argument(
+        "--multicast",
+        metavar="NAME",
+        default="fanout",
+        help="multicast plugin, such as fanout or group",
+    )
     add_backend(parser)
     parser.add_argument(
-        "--loss", metavar="P", type=probability, default=0.0, help="lose so much all the time"
+        "--loss",
+        metavar="P",
+        type=probability,
+        default=0.0,
+        help="probability of dropping each datagram throughout the run",
     )
-    parser.add_argument("--key", action="store_true", help="seal everything with a key of its own")
+    parser.add_argument(
+        "--key", action="store_true", help="encrypt all traffic with a newly generated key"
+    )
     parser.add_argument(
         "--seed",
         metavar="N",
         type=whole,
-        help="draws the same faults; not the same run",
+        help="random seed; it reproduces the faults, but not the exact run (default: random)",
     )
     parser.add_argument(
         "--faults",
         metavar="KIND,…",
-        help="only these: leader_kill kill pause partition isolation one_way clients loss "
-        "disk_full restart rolling leave disk_lost; with --log also log_kill log_pause log_quorum "
-        "log_twice log_rollback",
+        help="faults to inject: leader_kill, kill, pause, partition, isolation, one_way, "
+        "clients, loss, disk_full, restart, rolling, leave, disk_lost; with --log also "
+        "log_kill, log_pause, log_quorum, log_twice, log_rollback (default: all)",
     )
     parser.add_argument(
         "--log",
         choices=("postgresql", "nats"),
-        help="start three nodes of this service, let them keep the log, and break them too",
+        help="keep the log on three local nodes of this service, and inject faults into them too",
     )
     parser.add_argument(
         "--plant",
         metavar="BUG",
         default="",
-        help="break the servers on purpose: the campaign must fail",
+        help="inject the named bug into the servers; the run must then fail",
     )
     parser.add_argument(
         "--namespaces",
         action="store_true",
-        help="each server a host of its own, behind a bridge; needs root",
+        help="run each server in its own network namespace on a bridge; requires root",
     )
     parser.add_argument(
-        "--history", metavar="FILE", type=Path, help="write every call, as JSON lines"
+        "--history", metavar="FILE", type=Path, help="write every call to this file as JSON lines"
     )
     parser.add_argument(
-        "--check", metavar="FILE", type=Path, help="only judge a history; starts nothing"
+        "--check",
+        metavar="FILE",
+        type=Path,
+        help="check a recorded history without starting any servers",
     )
     add_json(parser)
     parser.set_defaults(run=run, usual=vars(parser.parse_args([])))
@@ -104,7 +133,9 @@ def _servers(text: str) -> int:
     from distinv.config import Limits
 
     most = Limits().servers_max
-    return in_words(f"a whole number from 1 to {most}", int, lambda each: 1 <= each <= most)(text)
+    return checked_type(f"a whole number from 1 to {most}", int, lambda each: 1 <= each <= most)(
+        text
+    )
 
 
 def run(options: argparse.Namespace) -> int:
@@ -116,14 +147,14 @@ def run(options: argparse.Namespace) -> int:
     settings = _settings(options)
     outcome = run_campaign(settings, partial(run_on, options.backend), _narrate)
     if sys.stderr.isatty():
-        say("", to=sys.stderr)  # ends the line of `_narrate`
+        say("", to=sys.stderr)  # End the progress line of `_narrate`.
     if options.json:
         print_json(campaign_report(outcome))
     else:
         say(*describe_campaign(outcome))
     if outcome.interrupted:
         return 128 + outcome.interrupted
-    return REFUSED if outcome.verdict == "failed" else DONE
+    return REJECTED if outcome.verdict == "failed" else DONE
 
 
 def _check(options: argparse.Namespace) -> int:
@@ -135,14 +166,16 @@ def _check(options: argparse.Namespace) -> int:
     for name, value in options.usual.items():
         if given[name] != value and name not in ("check", "json"):
             option = name.replace("_", "-")
-            raise ConfigError(f"--{option} does not go with --check, which starts nothing")
+            raise ConfigError(
+                f"--{option} cannot be combined with --check, which starts no servers"
+            )
     calls = read_history(options.check)
     judgement = check(calls)
     if options.json:
         print_json(history_report(calls, judgement))
     else:
         say(*describe_history(calls, judgement))
-    return DONE if judgement.ok else REFUSED
+    return DONE if judgement.ok else REJECTED
 
 
 def _settings(options: argparse.Namespace) -> Settings:
@@ -179,15 +212,15 @@ def _faults(text: str | None, known: Sequence[str]) -> Sequence[str]:
         return known
     names = [name.strip() for name in text.split(",") if name.strip()]
     if not names:
-        raise ConfigError(f"--faults names no fault; choose from {', '.join(known)}")
+        raise ConfigError(f"--faults is empty; choose from {', '.join(known)}")
     for name in names:
         if name not in known:
-            raise ConfigError(f"there is no fault {name!r}; choose from {', '.join(known)}")
+            raise ConfigError(f"unknown fault {name!r}; choose from {', '.join(known)}")
     return names
 
 
 def _narrate(line: str) -> None:
-    """Say on a terminal what happens, always in the same line."""
+    """Show progress on a terminal, overwriting the previous line."""
     if sys.stderr.isatty():
         sys.stderr.write(f"\r{line:{_LINE_CHARS}.{_LINE_CHARS}}")
         sys.stderr.flush()

@@ -1,4 +1,4 @@
-"""`distinv verify`: is the stock what its own history says?"""
+"""`distinv verify`: check a store against its own ledger."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_json, run_on
 from distinv.cli.output import print_json, say
-from distinv.cli.problems import DONE, REFUSED
+from distinv.cli.problems import DONE, REJECTED
 
 _SHOWN = 20
 
@@ -17,16 +17,16 @@ _SHOWN = 20
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "verify",
-        help="derive all stock from its history again, and report every difference",
-        description="Derive levels, reservations, stocktakes, keys and items from the ledger, and "
-        "compare them with what is there. The server may run meanwhile. Exit status 1 when "
-        "anything differs.",
+        help="check a store against its ledger",
+        description="Recompute levels, reservations, stocktakes, idempotency keys and items "
+        "from the ledger, and compare them with the stored values. The server can "
+        "keep running. The exit status is 1 if anything differs.",
     )
     parser.add_argument(
         "data",
         metavar="DIR",
         type=Path,
-        help="a server's data directory, or the file of an InventoryStore",
+        help="a server's data directory, or the database file of an InventoryStore",
     )
     parser.add_argument(
         "--log", metavar="URL", help="also check that this shared log holds the store's last record"
@@ -42,14 +42,14 @@ def _verify(options: argparse.Namespace) -> int:
     of_log = ""
     if options.log is not None and not found.problems:
         of_log = run_on("asyncio", lambda: compare_with_log(found.path, options.log))
-    status = REFUSED if found.problems or of_log else DONE
+    status = REJECTED if found.problems or of_log else DONE
     if found.warning:
         say(f"distinv: warning: {found.warning}", to=sys.stderr)
     if options.json:
-        told = plain(found) | {"path": str(found.path), "verdict": "damaged" if status else "ok"}
+        fields = plain(found) | {"path": str(found.path), "verdict": "damaged" if status else "ok"}
         if not found.warning:
-            del told["warning"]
-        print_json(told | ({"verdict": "log_differs", "problems": [of_log]} if of_log else {}))
+            del fields["warning"]
+        print_json(fields | ({"verdict": "log_differs", "problems": [of_log]} if of_log else {}))
         return status
     for problem in found.problems[:_SHOWN]:
         say(problem)
@@ -58,11 +58,11 @@ def _verify(options: argparse.Namespace) -> int:
     what = f"{found.path}, seq {found.seq}: {found.records} ledger rows"
     if found.problems:
         say(
-            f"{what}, {len(found.problems)} differences: this store is damaged. Verify the others; "
-            "give this server an empty directory, and it fetches everything from them"
+            f"{what}, {len(found.problems)} differences: this store is damaged. Verify the other "
+            "servers, then restart this one with an empty directory so that it copies their data"
         )
     else:
-        say(f"{what}, no difference")
+        say(f"{what}, no differences")
         if options.log is not None:
-            say(of_log or "the shared log holds its last record")
+            say(of_log or "the shared log holds the store's last record")
     return status

@@ -1,4 +1,4 @@
-"""`distinv watch`: what happens to the stock, as it happens."""
+"""`distinv watch`: print stock changes as they happen."""
 
 from __future__ import annotations
 
@@ -34,34 +34,42 @@ _COLUMNS = {
     "reference": "order-1000",
     "about": "",
 }
-"""With what is usual in each."""
+"""Column names, each with a typical value that sets its width."""
 
 
 def add_to(commands: Commands) -> None:
     parser = add_command(
         commands, "watch", _watch, "print every change as it happens, until Ctrl-C"
     )
-    parser.epilog = "With --json each change is an object on a line of its own, with its token."
-    parser.add_argument("--prefix", default="", help="only skus that begin with it")
-    parser.add_argument("--location", help="only at this location")
+    parser.epilog = (
+        "With --json, each change is printed on its own line, with the token for resuming after it."
+    )
+    parser.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
+    parser.add_argument("--location", help="only changes at this location")
     parser.add_argument(
-        "--kind", metavar="KIND,…", help="only these, such as ship,expire,low_stock"
+        "--kind", metavar="KIND,…", help="only these kinds of change, such as ship,expire,low_stock"
     )
     parser.add_argument(
         "--after",
         metavar="TOKEN|SEQ",
-        type=_place,
-        help="begin behind it, however long ago; else with what happens from now on",
+        type=_token_or_seq,
+        help="start after this token or seq, however old it is (default: start now)",
     )
     parser.add_argument(
-        "--progress", action="store_true", help="say also how far it is when nothing happens"
+        "--progress",
+        action="store_true",
+        help="also print the current position while nothing changes",
     )
     parser.add_argument(
-        "--limit", metavar="N", type=row_count, default=0, help="end after so many changes"
+        "--limit",
+        metavar="N",
+        type=row_count,
+        default=0,
+        help="exit after this many changes, or 0 for no limit",
     )
 
 
-def _place(text: str) -> str | int:
+def _token_or_seq(text: str) -> str | int:
     return int(text) if text.isdecimal() else text
 
 
@@ -71,7 +79,7 @@ def _watch(options: argparse.Namespace) -> int:
 
 
 async def _follow(options: argparse.Namespace, client: InventoryClient) -> None:
-    """As long as somebody reads it: the next change, and so the next line, may be hours away."""
+    """Print changes until the pipe's reader exits, even if the next change is hours away."""
     async with background_tasks() as group:
         group.start_soon(_cancel_when_reader_is_gone, group.cancel_scope)
         await _print_changes(options, client)
@@ -80,16 +88,17 @@ async def _follow(options: argparse.Namespace, client: InventoryClient) -> None:
 
 
 async def _cancel_when_reader_is_gone(scope: CancelScope) -> None:
-    """Cancels when who read from this pipe has ended, such as `head` and `grep -m 1`."""
+    """Cancel `scope` when the program reading our output, such as `head`, exits."""
     import anyio
 
     try:
         output = sys.stdout.fileno()
         is_pipe = stat.S_ISFIFO(os.fstat(output).st_mode)
-    except (OSError, ValueError):  # it is no file
+    except (OSError, ValueError):  # The output has no file descriptor.
         is_pipe = False
-    if is_pipe and sys.platform != "win32":  # which can wait for sockets only
-        await anyio.wait_readable(output)  # which its writing end is only when it is broken
+    if is_pipe and sys.platform != "win32":  # Windows can only wait for sockets.
+        # The write end of a pipe becomes readable only when the pipe is broken.
+        await anyio.wait_readable(output)
         scope.cancel()
 
 
@@ -100,26 +109,27 @@ async def _print_changes(options: argparse.Namespace, client: InventoryClient) -
     watch = client.watch(
         prefix=options.prefix, location=options.location, after=options.after, kinds=kinds
     )
-    tell: Callable[[Change | Progress], None] | None = None
-    told = 0
+    print_change: Callable[[Change | Progress], None] | None = None
+    printed = 0
     async for change in watch:
-        if tell is None:  # it has begun: from here on nothing is missed
-            tell = _print_object if options.json else partial(_add, RunningTable(_COLUMNS))
+        # The watch has started, so no change is missed after the header is printed.
+        if print_change is None:
+            print_change = _print_object if options.json else partial(_add, RunningTable(_COLUMNS))
         is_change = isinstance(change, Change)
         if is_change or options.progress:
-            tell(change)
-        told += is_change
-        if told and told == options.limit:
+            print_change(change)
+        printed += is_change
+        if printed and printed == options.limit:
             return
 
 
 def _print_object(change: Change | Progress) -> None:
-    """One a line, each with the token behind which a later watch goes on."""
+    """Print a change as one line of JSON, including the token for resuming after it."""
     print_json({"kind": "progress"} | plain(change))
 
 
 def _add(table: RunningTable, change: Change | Progress) -> None:
-    """A row for each ledger entry and each other level that changed, or for what else happened."""
+    """Print a row per ledger entry and per other changed level, or else a row per subject."""
     from distinv.model import Item, LowStock, Progress
 
     if isinstance(change, Progress):
@@ -132,7 +142,7 @@ def _add(table: RunningTable, change: Change | Progress) -> None:
     last = {(entry.sku, entry.location): entry for entry in change.entries}
     for entry in change.entries:
         key = entry.sku, entry.location
-        # `available` is known only as the whole command left it.
+        # `available` is only known for the state after the whole command.
         is_final = entry is last[key] and entry.on_hand_after == lines[key].on_hand
         numbers = entry.delta, entry.on_hand_after, lines[key].available if is_final else None
         table.add(entry.at, entry.seq, entry.kind, *key, *numbers, entry.reference, about)

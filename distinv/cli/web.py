@@ -1,4 +1,4 @@
-"""`distinv web`: the inventory over HTTP."""
+"""`distinv web`: serve the inventory over HTTP."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from distinv.cli.background import output_in_background
+from distinv.cli.help import describe_default
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
 from distinv.cli.options import (
     Commands,
@@ -35,57 +36,61 @@ if TYPE_CHECKING:
 LOGGER = logging.getLogger("distinv.web")
 
 _STREAMS_END_S = 2
-"""After a signal: who watches is cut off then, and comes back."""
+"""Shutdown grace period. Event streams are then closed, and their clients reconnect."""
 _YOUNG_OBJECTS = 50_000
-"""Until the garbage collector runs. At the default it goes through each open request many times."""
+"""Garbage collection threshold. At the default, each open request is scanned many times."""
 _OPEN_FILES = 8_192
-"""Enough for all streams and requests; many systems begin with 1,024."""
+"""Open-file limit that covers all streams and requests. Many systems default to 1,024."""
 
 
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "web",
-        help="serve the inventory over HTTP, with a live page",
-        description="Serve the inventory over HTTP, for programs in any language. On this machine "
-        "a request without a credential has the rights of --key. With --bind to another address, "
-        "or with --credentials-only, every request needs one.",
+        help="serve the HTTP API and the live page",
+        description="Serve the inventory over HTTP, for programs in any language. On a loopback "
+        "address, a request without a credential has the rights of --key. On any "
+        "other address, or with --credentials-only, every request needs a "
+        "credential.",
     )
     parser.add_argument(
         "--bind",
         metavar="HOST:PORT",
         default="127.0.0.1:8080",
-        help="where to listen (%(default)s)",
+        help="address to listen on",
     )
     parser.add_argument(
         "--credentials-only",
         action="store_true",
-        help="also on this machine each request needs a credential; use it behind a proxy",
+        help="require a credential even on a loopback address; use this behind a proxy",
     )
     parser.add_argument(
         "--trust-proxy",
         action="store_true",
-        help="give the rights of --key to requests through a proxy too: it has a login of its own",
+        help="give the rights of --key to proxied requests too; the proxy must authenticate "
+        "every request",
     )
     parser.add_argument(
         "--allow-host",
         metavar="NAME",
         action="append",
         default=[],
-        help="a further Host for requests without a credential, and for /metrics; repeatable",
+        help="additional Host name to accept for /metrics and for requests without a credential "
+        "(can be repeated)",
     )
     parser.add_argument(
         "--no-page",
         action="store_true",
-        help="only the API: no live page, and no copy of the stock",
+        help="serve only the API, without the live page and its copy of the stock",
     )
     add_monitoring(parser)
     add_client(parser)
+    describe_default(parser, "--backend", "uvloop if it is installed, otherwise asyncio")
     parser.set_defaults(run=run, backend="uvloop" if find_spec("uvloop") else "asyncio")
 
 
 def run(options: argparse.Namespace) -> int:
     if options.backend == "trio":
-        raise ConfigError("the HTTP server runs on asyncio or uvloop: leave --backend out")
+        raise ConfigError("the HTTP server requires asyncio or uvloop; omit --backend")
     require_extra("web", "starlette", "uvicorn", "httptools", "jinja2", "prometheus_client")
     with _listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
         set_up_log(options)
@@ -101,33 +106,40 @@ def run(options: argparse.Namespace) -> int:
 def _listen(bind: str) -> socket.socket:
     try:
         listening = socket.create_server(listen_address(bind))
-    except (OSError, TypeError) as error:  # the latter for a name that cannot be encoded
+    except (OSError, TypeError) as error:  # TypeError means that the host name cannot be encoded.
         raise ConfigError(f"cannot listen on {bind}: {error.args[-1]}") from None
-    # Connections inherit it. Without it a body waits 40 ms behind its headers.
+    # Accepted connections inherit this option. Without it, a body follows its headers only after 40
+    # ms.
     listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listening
 
 
 def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
-    """Return the arguments of `make_app` that say who needs a credential. Raises ConfigError."""
+    """Return the access control arguments for `make_app`. Raises ConfigError."""
     from distinv.transport.resolve import is_loopback
     from distinv.web.app import LOOPBACK_HOSTS
 
     is_local = is_loopback(address)
     needs_credential = options.credentials_only or not is_local
     if options.trust_proxy and needs_credential:
-        raise ConfigError("--trust-proxy needs a --bind on loopback, and no --credentials-only")
-    for name in options.allow_host:
-        if not name or set(name) & set(":/* "):
-            raise ConfigError(f"--allow-host takes a name such as shop.example, not {name!r}")
-    if not needs_credential:
-        risk = (
-            "also through a proxy (--trust-proxy): the proxy must authenticate every request"
-            if options.trust_proxy
-            else "and a proxy or a tunnel cannot always be detected: behind one, use "
+        raise ConfigError(
+            "--trust-proxy requires a loopback address in --bind, and cannot be combined with "
             "--credentials-only"
         )
-        LOGGER.warning("requests without a credential have the rights of this process, %s", risk)
+    for name in options.allow_host:
+        if not name or set(name) & set(":/* "):
+            raise ConfigError(
+                f"--allow-host expects a host name such as shop.example, not {name!r}"
+            )
+    if not needs_credential:
+        risk = (
+            "this includes proxied requests (--trust-proxy), so the proxy must authenticate "
+            "every request"
+            if options.trust_proxy
+            else "proxies and tunnels cannot always be detected, so use --credentials-only "
+            "behind one"
+        )
+        LOGGER.warning("requests without a credential have the rights of this process; %s", risk)
     hosts = *LOOPBACK_HOSTS, listen_address(options.bind)[0], *options.allow_host
     return {
         "needs_credential": needs_credential,
@@ -181,8 +193,8 @@ async def _serve(
         # uvicorn shuts down on SIGTERM and then raises it again, which would lose the last spans.
         signal.signal(signal.SIGTERM, lambda *_: setattr(server, "should_exit", True))
         is_open = not access["needs_credential"]
-        who = "for programs on this machine" if is_open else "for who sends a credential"
-        say(f"http://{host}:{port} serves the cluster {options.cluster!r}, {who}")
+        who = "for programs on this machine" if is_open else "for clients with a credential"
+        say(f"http://{host}:{port} serves the cluster {options.cluster!r} {who}")
         gc.freeze()
         gc.set_threshold(_YOUNG_OBJECTS)
         await server.serve(sockets=[listening])

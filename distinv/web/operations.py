@@ -289,7 +289,10 @@ async def delete_item(call: Call) -> Receipt:
 
 command("PUT", "/reorder-points/{sku}", calls.set_thresholds, title="Thresholds")
 query(
-    "/low-stock", query_builders.list_low_stock, Listing, "List items at or below their reorder point."
+    "/low-stock",
+    query_builders.list_low_stock,
+    Listing,
+    "List items at or below their reorder point.",
 )
 query("/locations", query_builders.list_locations, ReadQuery, "List all locations.")
 
@@ -329,7 +332,12 @@ async def _find_location(call: Call) -> Location | None:
 # --- stock ----------------------------------------------------------------------------------------
 
 
-query("/levels", query_builders.list_levels, LevelListing, "List stock levels, ordered by SKU and location.")
+query(
+    "/levels",
+    query_builders.list_levels,
+    LevelListing,
+    "List stock levels, ordered by SKU and location.",
+)
 query("/levels/{sku}", query_builders.level, LevelQuery)
 
 

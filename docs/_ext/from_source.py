@@ -1,17 +1,17 @@
-"""Tables of the documentation that are made from the source, so that they cannot go stale.
+"""Sphinx directives that generate tables from the source, so that they cannot go stale.
 
-    ```{settings} Timing              every value of a class of `distinv.config`, with its reason
-    beacon_group: a reason that the source does not give
+    ```{settings} Timing              the settings of a class in `distinv.config`
+    beacon_group: description of a setting that has no docstring
     ```
 
-    ```{command-options} serve        what a command takes, from its parser
+    ```{command-options} serve        the options of a command, from its parser
     ```
 
-    ```{planted-bugs}                 what the simulator must notice
-    ```{schedules}                    what it is told to bring about
+    ```{planted-bugs}                 the bugs that the simulator must detect
+    ```{schedules}                    the simulator's scripted scenarios
     ```
 
-The functions below make Markdown and know nothing of Sphinx, so that the tests can call them.
+The table functions return Markdown and do not depend on Sphinx, so that tests can call them.
 """
 
 from __future__ import annotations
@@ -21,12 +21,14 @@ import ast
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
+from statistics import mode
 from typing import Any, NamedTuple
 
 import attrs
 
 from distinv import config
 from distinv.cli import options as cli_options
+from distinv.cli.help import help_with_default
 from distinv.cli.main import make_parser
 from distinv.testing.simulator.injected_bugs import EXPOSED_BY, INJECTED_BUGS
 from distinv.testing.simulator.schedules import SCHEDULES
@@ -47,13 +49,13 @@ _UNITS_BYTES = ((1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes"))
 class Setting(NamedTuple):
     name: str
     value: str
-    """As people write it."""
+    """The default value, formatted for people."""
     reason: str
-    """Empty when the source gives none."""
+    """The setting's docstring, or an empty string if it has none."""
 
 
 def settings(class_name: str) -> list[Setting]:
-    """The values of a class of `distinv.config`, in the order of the source."""
+    """Return the settings of a class in `distinv.config`, in source order."""
     source = ast.parse(Path(config.__file__).read_text("utf-8"))
     (body,) = [
         node.body
@@ -98,7 +100,11 @@ def _in_units(value: int, units: Iterable[tuple[int, str]]) -> str:
 
 
 def settings_table(class_name: str, reasons: dict[str, str]) -> str:
-    """Markdown. `reasons` completes the source; ValueError when it repeats or misses one."""
+    """Return a Markdown table of a class's settings.
+
+    `reasons` describes the settings that lack a docstring. Raises ValueError unless every setting
+    has exactly one description.
+    """
     rows = ["| value | default | why |", "|---|---|---|"]
     found = settings(class_name)
     unknown = reasons.keys() - {setting.name for setting in found}
@@ -113,7 +119,7 @@ def settings_table(class_name: str, reasons: dict[str, str]) -> str:
 
 
 def reasons_of(lines: Iterable[str]) -> dict[str, str]:
-    """`name: reason`, one a line."""
+    """Parse lines of the form `name: reason`."""
     pairs = (line.partition(": ") for line in lines if line.strip())
     return {name.strip(): reason.strip() for name, _, reason in pairs}
 
@@ -126,8 +132,9 @@ def _cell(text: str) -> str:
 
 
 def command_parsers() -> dict[str, argparse.ArgumentParser]:
-    """The parser of every command."""
-    kept = os.environ.pop(cli_options.CLUSTER_VARIABLE, None)  # else --cluster has a default
+    """Return the parser of each command, by name."""
+    # Otherwise --cluster would be optional.
+    kept = os.environ.pop(cli_options.CLUSTER_VARIABLE, None)
     try:
         parser = make_parser()
     finally:
@@ -145,10 +152,11 @@ class Option(NamedTuple):
 
 
 def command_options(name: str) -> list[Option]:
-    """What `name` takes besides what is shared.
+    """Return the options of a command, except those in the shared tables.
 
-    Two more names stand for what is shared: `network` is what every command takes that has to do
-    with a cluster, `client` what all of those take but `serve`.
+    Two special names select the shared tables: `network` for every command that connects to a
+    cluster, and `client` for all of those except `serve`. A command's table repeats a shared option
+    if its help differs.
     """
     options = {
         command: list(dict.fromkeys(map(_option, _arguments(parser))))
@@ -170,7 +178,7 @@ def command_options(name: str) -> list[Option]:
 
 
 def _arguments(parser: argparse.ArgumentParser) -> Iterator[argparse.Action]:
-    """Those of its steps too, for a command that has some."""
+    """Yield the arguments of a command and of its subcommands."""
     for action in parser._actions:
         if action.dest != "help":
             yield action
@@ -180,7 +188,13 @@ def _arguments(parser: argparse.ArgumentParser) -> Iterator[argparse.Action]:
 
 
 def _common(lists: Sequence[list[Option]]) -> list[Option]:
-    return [option for option in lists[0] if all(option in other for other in lists[1:])]
+    """Return the options that every list has, each with its most common help text."""
+    shared = []
+    for option in lists[0]:
+        variants = [each for rows in lists for each in rows if each.shown == option.shown]
+        if len(variants) == len(lists):
+            shared.append(mode(variants))
+    return shared
 
 
 def _option(action: argparse.Action) -> Option:
@@ -192,11 +206,11 @@ def _option(action: argparse.Action) -> Option:
         shown += {"?": " (optional)", "*": " …", "+": " …"}.get(str(action.nargs), "")
     else:
         shown = ", ".join(action.option_strings) + ("" if action.nargs == 0 else f" {value}")
-    return Option(f"`{_cell(shown)}`", (action.help or "").replace("`distinv keygen`", "keygen"))
+    return Option(f"`{_cell(shown)}`", help_with_default(action))
 
 
 def options_table(name: str) -> str:
-    rows = ["| option | |", "|---|---|"]
+    rows = ["| option | description |", "|---|---|"]
     rows += [f"| {option.shown} | {_cell(option.meaning)} |" for option in command_options(name)]
     return "\n".join(rows)
 
@@ -205,22 +219,22 @@ def options_table(name: str) -> str:
 
 
 def planted_table() -> str:
-    """The bugs that can be planted, and what each does."""
-    rows = ["| name | what it does | shown by |", "|---|---|---|"]
+    """Return a Markdown table of the bugs that can be injected."""
+    rows = ["| name | effect | detected by |", "|---|---|---|"]
     for name, bug in INJECTED_BUGS.items():
         if not bug.__doc__:
-            raise ValueError(f"the planted bug {name} does not say what it does")
+            raise ValueError(f"injected bug {name} has no docstring")
         shown_by = f"`{EXPOSED_BY[name]}`" if name in EXPOSED_BY else "seeds"
         rows.append(f"| `{name}` | {_cell(' '.join(bug.__doc__.split()))} | {shown_by} |")
     return "\n".join(rows)
 
 
 def schedules_table() -> str:
-    """The schedules with a name, and the story of each."""
-    rows = ["| name | story |", "|---|---|"]
+    """Return a Markdown table of the named schedules."""
+    rows = ["| name | scenario |", "|---|---|"]
     for name, schedule in SCHEDULES.items():
         if not schedule.script.__doc__:
-            raise ValueError(f"the schedule {name} does not tell what it is about")
+            raise ValueError(f"schedule {name} has no docstring")
         rows.append(f"| `{name}` | {_cell(' '.join(schedule.script.__doc__.split()))} |")
     return "\n".join(rows)
 
@@ -231,7 +245,7 @@ def schedules_table() -> str:
 def _leave_out_generated(
     app: Any, what: str, name: str, obj: object, options: Any, lines: Any
 ) -> None:
-    """Constructors that attrs makes have a docstring that says only that."""
+    """Remove the placeholder docstrings that attrs generates for constructors."""
     lines[:] = [line for line in lines if not line.startswith("Method generated by attrs")]
 
 
@@ -242,7 +256,7 @@ def setup(app: Any) -> dict[str, bool]:
     from docutils.statemachine import StringList
 
     def directive(name: str, arguments: int, table: Callable[..., str]) -> None:
-        """`name` stands for what `table` makes of the directive's content and its arguments."""
+        """Register a directive that renders `table(content, *arguments)` as Markdown."""
 
         class FromSource(Directive):
             has_content = True

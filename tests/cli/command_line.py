@@ -1,4 +1,4 @@
-"""`distinv` as a test runs it: in this process, with what it printed."""
+"""Test helper that runs `distinv` in this process and captures its output."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from distinv.cli.options import CLUSTER_VARIABLE
 
 @cache
 def _parser(default_cluster: str | None) -> argparse.ArgumentParser:
-    """Building the parser takes longer than most commands. It depends on this variable alone."""
+    """Cache the parser, which is slow to build and depends only on DISTINV_CLUSTER."""
     return make_parser()
 
 
 @frozen
 class Ran:
-    """What a command did."""
+    """Exit status and output of a command."""
 
     status: int
     out: str
@@ -32,7 +32,7 @@ class Ran:
 
     @property
     def json(self) -> Any:
-        """The object printed last."""
+        """The JSON object on the last line of output."""
         return json.loads(self.out.splitlines()[-1])
 
 
@@ -54,6 +54,6 @@ class CommandLine:
 
 
 def stocked(shop: CommandLine, sku: str, quantity: int = 10) -> None:
-    """There is an item, and so much of it at `main`."""
+    """Create an item, and receive `quantity` units of it at `main`."""
     assert shop("items", "put", sku, "--name", "A thing").status == 0
     assert shop("receive", f"{sku}={quantity}", "--reference", f"PO-{sku}").status == 0

@@ -1,4 +1,4 @@
-"""A cluster to ask, and the command line to ask it with."""
+"""Fixtures for the CLI tests: a one-server cluster, and command runners."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from distinv.testing.processes import ServerProcesses
 
 @pytest.fixture
 def distinv(capsys: pytest.CaptureFixture[str]) -> CommandLine:
-    """The command line by itself."""
+    """Command runner without any cluster options."""
     return CommandLine(capsys)
 
 
 @pytest.fixture(scope="session")
 def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
-    """A cluster of one server process, for all commands of this folder."""
+    """A cluster of one server process, shared by all tests in this folder."""
     with (
         start_blocking_portal() as portal,
         portal.wrap_async_context_manager(
@@ -31,5 +31,5 @@ def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
 
 @pytest.fixture
 def shop(one_server: ServerProcesses, capsys: pytest.CaptureFixture[str]) -> CommandLine:
-    """The command line, asking that cluster."""
+    """Command runner that connects to the shared cluster."""
     return CommandLine(capsys, *one_server.client_arguments)

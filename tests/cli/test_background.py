@@ -1,4 +1,4 @@
-"""Output that nobody takes: it waits, is dropped and counted, and holds nobody up."""
+"""Blocked output is buffered, then dropped and counted, and never blocks the writer."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ import pytest
 from distinv.cli import background
 from distinv.cli.background import BackgroundWriter, output_in_background
 
-MISSING = "-- 3 lines are missing here: nobody took them from this process --"
+MISSING = "-- 3 lines dropped because the output was blocked --"
 
 
 @pytest.fixture
 def pipe() -> Iterator[tuple[TextIO, TextIO]]:
-    """One that is read, and one that is full: nobody has read it yet."""
+    """The read and write ends of a pipe."""
     source, target = os.pipe()
     with open(source, encoding="utf-8") as reader, open(target, "w", encoding="ascii") as writer:
         yield reader, writer
 
 
 def fill(writer: TextIO) -> int:
-    """Until it takes nothing more; returns how much it had taken."""
+    """Fill a pipe, and return the number of bytes written."""
     os.set_blocking(writer.fileno(), False)
     written = 0
     try:
@@ -36,7 +36,7 @@ def fill(writer: TextIO) -> int:
         return written
 
 
-def test_lines_arrive_in_their_order(pipe: tuple[TextIO, TextIO]) -> None:
+def test_background_writer_preserves_line_order(pipe: tuple[TextIO, TextIO]) -> None:
     reader, target = pipe
     writer = BackgroundWriter(target)
     print("one", "two", file=writer)
@@ -47,7 +47,7 @@ def test_lines_arrive_in_their_order(pipe: tuple[TextIO, TextIO]) -> None:
     assert reader.read() == "one two\ndrei \\xe4pfel\nno end"
 
 
-def test_what_is_too_much_is_counted_where_it_is_missing(pipe: tuple[TextIO, TextIO]) -> None:
+def test_dropped_lines_are_replaced_by_a_count(pipe: tuple[TextIO, TextIO]) -> None:
     reader, target = pipe
     before = fill(target)
     writer = BackgroundWriter(target, kept_lines=2)
@@ -64,10 +64,10 @@ def test_what_is_too_much_is_counted_where_it_is_missing(pipe: tuple[TextIO, Tex
     assert reader.read().splitlines() == ["is being written", "0", "1", MISSING, "goes on"]
 
 
-def test_the_end_waits_for_a_moment_only(
+def test_exit_waits_only_briefly_for_blocked_output(
     pipe: tuple[TextIO, TextIO], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(background, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(background, "FLUSH_TIMEOUT_S", 0.01)
     reader, target = pipe
     before = fill(target)
     monkeypatch.setattr(sys, "stderr", target)
@@ -75,13 +75,13 @@ def test_the_end_waits_for_a_moment_only(
     with output_in_background():
         print("said at last", file=sys.stderr)
     print("and after it", file=sys.stderr)
-    assert isinstance(sys.stderr, BackgroundWriter), "or what comes now would wait"
+    assert isinstance(sys.stderr, BackgroundWriter), "later output would block"
     assert isinstance(sys.stdout, StringIO)
     assert reader.read(before) == "x" * before
     assert reader.readline() + reader.readline() == "said at last\nand after it\n"
 
 
-def test_a_reader_that_has_gone_is_no_trouble(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_background_writer_ignores_a_closed_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
     source, target = os.pipe()
     os.close(source)
     with open(target, "w", encoding="utf-8") as stream:

@@ -1,4 +1,4 @@
-"""Hearing whoever announces itself at the beacon port, and being heard by nobody."""
+"""`BeaconListener` receives the beacons of all servers without sending anything."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import anyio
 import pytest
 from attrs import evolve
 
-from distinv.cli.beacon_listener import BeaconListener, refused_of
+from distinv.cli.beacon_listener import BeaconListener, closed_addresses
 from distinv.config import Config, lan
 from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
@@ -43,7 +43,7 @@ def beacon(cluster: str = "shop", name: str = "north", cluster_id: int = 7) -> B
 def datagrams(
     *bodies: bytes, node: int = 5, boot: int = 6, seal: Seal | None = None
 ) -> list[bytes]:
-    """What a server sends to everybody."""
+    """Return the datagrams with which a server broadcasts these message bodies."""
     config = lan()
     endpoint = Endpoint(
         self_id=NodeId(node),
@@ -60,15 +60,17 @@ def datagrams(
     return [data for _, data in endpoint.flush(0)]
 
 
-def heard(*sent: bytes, key: bytes | None = None) -> BeaconListener:
+def listener_after(*sent: bytes, key: bytes | None = None) -> BeaconListener:
     listener = BeaconListener(lan(), key)
     for data in sent:
-        listener.hear((data, ADDRESS))
+        listener.receive((data, ADDRESS))
     return listener
 
 
-def test_who_announces_itself_is_kept() -> None:
-    listener = heard(*datagrams(encode(beacon())), *datagrams(encode(beacon("depot")), node=9))
+def test_listener_records_servers_of_all_clusters() -> None:
+    listener = listener_after(
+        *datagrams(encode(beacon())), *datagrams(encode(beacon("depot")), node=9)
+    )
     first, second = listener.servers
     assert (first.node, first.boot, first.address) == (5, 6, ADDRESS)
     assert (first.name, first.cluster, first.cluster_id) == ("north", "shop", 7)
@@ -76,44 +78,44 @@ def test_who_announces_itself_is_kept() -> None:
     assert second.cluster == "depot"
 
 
-def test_the_last_word_of_a_process_counts() -> None:
-    said = [encode(beacon(cluster_id=0)), encode(beacon(cluster_id=7))]
-    (server,) = heard(*datagrams(*said)).servers
+def test_latest_beacon_of_a_process_wins() -> None:
+    message = [encode(beacon(cluster_id=0)), encode(beacon(cluster_id=7))]
+    (server,) = listener_after(*datagrams(*message)).servers
     assert server.cluster_id == 7
 
 
-def test_what_is_no_announcement_says_nothing() -> None:
+def test_listener_ignores_other_datagrams() -> None:
     sent = datagrams(encode(Seek("shop")), b"no message")
-    assert heard(*sent, b"", b"no datagram").servers == ()
+    assert listener_after(*sent, b"", b"no datagram").servers == ()
 
 
-def test_another_key_is_noticed() -> None:
-    listener = heard(*datagrams(encode(beacon()), seal=KeySeal(bytes(32))) * 2)
+def test_listener_notices_a_different_key() -> None:
+    listener = listener_after(*datagrams(encode(beacon()), seal=KeySeal(bytes(32))) * 2)
     assert listener.servers == ()
     (notice,) = listener.notices
     assert (notice.kind, notice.address) == ("wrong_key", ADDRESS)
     assert "this process has no key" in notice.detail
 
 
-def test_two_runs_of_one_id_are_asked_whether_they_are_there() -> None:
-    listener = heard(*datagrams(encode(beacon())), *datagrams(encode(beacon()), boot=7))
+def test_server_id_at_two_addresses_is_a_duplicate() -> None:
+    listener = listener_after(*datagrams(encode(beacon())), *datagrams(encode(beacon()), boot=7))
     assert len(listener.servers) == 2
-    assert listener.doubled == [], "at one place there is one process at a time"
+    assert listener.duplicate_addresses == [], "one address has one process at a time"
     (other,) = datagrams(encode(beacon()), boot=8)
-    listener.hear((other, ("10.0.0.8", 4747)))
-    assert set(listener.doubled) == {ADDRESS, ("10.0.0.8", 4747)}
+    listener.receive((other, ("10.0.0.8", 4747)))
+    assert set(listener.duplicate_addresses) == {ADDRESS, ("10.0.0.8", 4747)}
 
 
-def test_a_flood_of_announcements_is_bounded() -> None:
+def test_listener_memory_is_bounded_under_a_flood() -> None:
     listener = BeaconListener(lan(), None)
     for node in range(1, 200):
         (data,) = datagrams(encode(beacon()), node=node)
-        listener.hear((data, ADDRESS))
+        listener.receive((data, ADDRESS))
     assert len(listener.servers) == lan().limits.servers_max
     assert listener.servers[-1].node == 199
     sealed = datagrams(encode(beacon()), seal=KeySeal(bytes(32)))
     for port in range(1, 1_000):
-        listener.hear((sealed[0], ("10.0.0.9", port)))
+        listener.receive((sealed[0], ("10.0.0.9", port)))
     assert len(listener.notices) == lan().limits.notices_max
 
 
@@ -123,8 +125,8 @@ async def eventually(condition: Callable[[], bool]) -> None:
             await anyio.sleep(0.005)
 
 
-async def test_it_shares_the_port_with_servers() -> None:
-    """And with other doctors; each hears everything."""
+async def test_listeners_share_the_beacon_port() -> None:
+    """Each listener receives every beacon."""
     port = free_port()
     one, other = BeaconListener(config_with(port), None), BeaconListener(config_with(port), None)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
@@ -136,10 +138,10 @@ async def test_it_shares_the_port_with_servers() -> None:
             server.sendto(datagrams(encode(beacon()))[0], (LOOPBACK_BROADCAST, port))
             await eventually(lambda: bool(one.servers and other.servers))
             group.cancel_scope.cancel()
-    assert one.deaf == ""
+    assert one.listen_error == ""
 
 
-async def test_a_port_that_somebody_keeps_to_himself_is_said() -> None:
+async def test_listener_reports_an_exclusively_bound_port() -> None:
     port = free_port()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as greedy:
         greedy.bind((LOOPBACK_BROADCAST, port))
@@ -147,12 +149,13 @@ async def test_a_port_that_somebody_keeps_to_himself_is_said() -> None:
         with anyio.fail_after(DEADLINE_S):
             await listener.listen(insecure=False)
     assert (
-        f"the beacon port {port}/udp is held by a program that does not share it" in listener.deaf
+        f"the beacon port {port}/udp is held by a program that does not share it"
+        in listener.listen_error
     )
 
 
-async def test_who_uses_another_discovery_is_heard_there(monkeypatch: pytest.MonkeyPatch) -> None:
-    """`distinv doctor` listened to the beacons, whatever the servers used."""
+async def test_listener_uses_the_chosen_discovery_plugin(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`distinv doctor` must use the same discovery as the servers."""
     asked: list[DiscoveryContext] = []
 
     class Elsewhere:
@@ -178,15 +181,15 @@ async def test_who_uses_another_discovery_is_heard_there(monkeypatch: pytest.Mon
     listener = BeaconListener(lan(), None, "elsewhere:line 2")
     async with anyio.create_task_group() as group:
         group.start_soon(lambda: listener.listen(insecure=False))
-        await eventually(lambda: bool(listener.deaf))
+        await eventually(lambda: bool(listener.listen_error))
         group.cancel_scope.cancel()
     assert [server.cluster for server in listener.servers] == ["shop"]
     assert [context.argument for context in asked] == ["line 2"]
-    assert "the line is cut" in listener.deaf
+    assert "the line is cut" in listener.listen_error
 
 
-async def test_where_nobody_listens() -> None:
+async def test_closed_ports_are_detected() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as somebody:
         somebody.bind(("127.0.0.1", 0))
         here, nowhere = somebody.getsockname(), ("127.0.0.1", free_port())
-        assert await refused_of([here, nowhere, nowhere], lan().network) == (nowhere,)
+        assert await closed_addresses([here, nowhere, nowhere], lan().network) == (nowhere,)

@@ -1,4 +1,4 @@
-"""What a shell completes, tried in the shells that are there."""
+"""Shell completion, tested in the shells that are installed."""
 
 from __future__ import annotations
 
@@ -24,16 +24,18 @@ echo "${COMPREPLY[*]}"
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_each_shell_can_read_its_script(distinv: CommandLine, shell: str, tmp_path: Path) -> None:
+def test_completion_script_has_valid_syntax(
+    distinv: CommandLine, shell: str, tmp_path: Path
+) -> None:
     script = tmp_path / "script"
     script.write_text(distinv("completion", shell).out)
     assert "reservations" in script.read_text()
     if which(shell) is None:
-        pytest.skip(f"there is no {shell} here")
+        pytest.skip(f"{shell} is not installed")
     subprocess.run([shell, "-n", str(script)], check=True)
 
 
-@pytest.mark.skipif(which("bash") is None, reason="there is no bash here")
+@pytest.mark.skipif(which("bash") is None, reason="bash is not installed")
 @pytest.mark.parametrize(
     ("typed", "completed"),
     [
@@ -44,7 +46,7 @@ def test_each_shell_can_read_its_script(distinv: CommandLine, shell: str, tmp_pa
         (["serve", "--data", "FOLDER/no"], "FOLDER/node"),
     ],
 )
-def test_bash_completes(
+def test_bash_completes_commands_options_and_paths(
     distinv: CommandLine, typed: list[str], completed: str, tmp_path: Path
 ) -> None:
     (tmp_path / "shop.key").touch()
@@ -57,7 +59,7 @@ def test_bash_completes(
     assert ran.stdout.strip() == completed.replace("FOLDER", str(tmp_path))
 
 
-def test_without_the_package_it_says_what_to_install(
+def test_completion_without_shtab_says_what_to_install(
     distinv: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "shtab", None)

@@ -1,4 +1,4 @@
-"""`distinv count`: a stocktake from the shelf to the corrected stock."""
+"""Tests for `distinv count`."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ if TYPE_CHECKING:
 
 
 def opened(shop: CommandLine, *arguments: str) -> str:
-    """The number of a new stocktake."""
+    """Open a stocktake, and return its id."""
     ran = shop("count", "open", *arguments, "--json")
     assert ran.status == 0
     return str(ran.json["id"])
 
 
-def test_what_is_sold_meanwhile_stays_sold(shop: CommandLine) -> None:
+def test_count_apply_preserves_sales_made_after_counting(shop: CommandLine) -> None:
     stocked(shop, "cnt-1")
     stocked(shop, "cnt-2")
     ran = shop("count", "open", "--reference", "shelf 7")
@@ -41,36 +41,36 @@ def test_what_is_sold_meanwhile_stays_sold(shop: CommandLine) -> None:
     assert shop("count", "show", number, "--json").json["state"] == "applied"
 
 
-def test_reservations_give_way_only_if_it_is_said(shop: CommandLine) -> None:
+def test_count_apply_releases_reservations_only_on_request(shop: CommandLine) -> None:
     stocked(shop, "way-1")
     held = str(shop("reserve", "way-1=10", "--json").json["id"])
     number = opened(shop)
     shop("count", "record", number, "way-1=9")
-    refused = shop("count", "apply", number, "--json")
-    assert refused.status == 1
-    assert refused.json["error"]["shortages"] == [
+    rejected = shop("count", "apply", number, "--json")
+    assert rejected.status == 1
+    assert rejected.json["error"]["shortages"] == [
         {"sku": "way-1", "location": "main", "requested": 1, "available": 0}
     ]
-    assert "--release-held" in refused.err
+    assert "--release-held" in rejected.err
     applied = shop("count", "apply", number, "--release-held")
     assert applied.status == 0
     assert [held, "released", "way-1"] == applied.out.splitlines()[-1].split()[:3]
 
 
-def test_what_is_firm_is_not_counted_away(shop: CommandLine) -> None:
+def test_count_apply_never_releases_committed_reservations(shop: CommandLine) -> None:
     stocked(shop, "firm-1")
     shop("commit", str(shop("reserve", "firm-1=8", "--json").json["id"]))
     number = opened(shop)
     shop("count", "record", number, "firm-1=7")
-    refused = shop("count", "apply", number, "--release-held", "--json")
-    assert refused.status == 1
-    error = refused.json["error"]
+    rejected = shop("count", "apply", number, "--release-held", "--json")
+    assert rejected.status == 1
+    error = rejected.json["error"]
     assert error["code"] == "count_below_committed"
     assert error["shortages"][0]["available"] == 2
-    assert "count it again" in refused.err
+    assert "count again" in rejected.err
 
 
-def test_one_is_discarded_and_all_are_listed(shop: CommandLine) -> None:
+def test_count_list_includes_discarded_stocktakes(shop: CommandLine) -> None:
     shop("locations", "put", "cellar")
     first, second = opened(shop, "--location", "cellar"), opened(shop)
     assert shop("count", "discard", first).status == 0
@@ -92,12 +92,12 @@ def test_one_is_discarded_and_all_are_listed(shop: CommandLine) -> None:
         (("record", "1"), 2, "required: SKU=COUNTED"),
         (("record", "a=1", "b=1"), 2, "argument ID: 'a=1' is not a whole number"),
         (("record", "1", "a=-1"), 2, "from 0 to"),
-        (("record", "1", "a=some"), 2, "'some' of a is not a whole number"),
-        (("show", "1000000"), 1, "no stocktake 1000000: `distinv count list` lists them."),
+        (("record", "1", "a=some"), 2, "'some' for a is not a whole number"),
+        (("show", "1000000"), 1, "1000000: list stocktakes with `distinv count list`."),
         (("open", "--location", "moon"), 1, "create it with `distinv locations put` first."),
     ],
 )
-def test_mistakes_are_named(
+def test_count_reports_invalid_arguments(
     shop: CommandLine, arguments: tuple[str, ...], status: int, text: str
 ) -> None:
     ran = shop("count", *arguments)

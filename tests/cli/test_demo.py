@@ -1,4 +1,4 @@
-"""`distinv demo`: the whole path, with real processes and a real SIGKILL."""
+"""End-to-end tests of `distinv demo`, with real processes and a real SIGKILL."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from command_line import CommandLine
 
 
-def test_the_demo_ends_well(distinv: CommandLine) -> None:
+def test_demo_json_report_has_no_problems(distinv: CommandLine) -> None:
     ran = distinv("demo", "--orders", "300", "--election", "ring", "--loss", "0.02", "--json")
     assert ran.err == ""
     report = ran.json
@@ -26,9 +26,9 @@ def test_the_demo_ends_well(distinv: CommandLine) -> None:
     assert re.fullmatch(r"[0-9a-f]{16}", report["digest"])
 
 
-def test_the_demo_tells_its_story(distinv: CommandLine) -> None:
+def test_demo_prints_its_progress_and_verdict(distinv: CommandLine) -> None:
     ran = distinv("demo", "--orders", "120", "--backend", "trio", "--servers", "1")
     assert ran.status == 0
-    assert "server-1, the leader, was killed (SIGKILL)" in ran.out
+    assert "killed the leader, server-1, with SIGKILL" in ran.out
     assert "verdict ok: nothing lost, nothing sold twice, all servers agree" in ran.out
     assert re.search(r"^server-1 +leader +\d+ +[0-9a-f]{16}$", ran.out, re.MULTILINE)

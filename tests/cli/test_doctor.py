@@ -1,4 +1,4 @@
-"""What `distinv doctor` makes of the servers' answers, and of what else is heard."""
+"""Findings of `distinv doctor` for given status replies and network observations."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from attrs import evolve
 from command_line import CommandLine
 from msgspec.structs import replace
 
-from distinv.cli.beacon_listener import Heard, HeardServer
+from distinv.cli.beacon_listener import Observations, SeenServer
 from distinv.cli.diagnosis import Finding, diagnose
 from distinv.entry import Ballot, NodeId
 from distinv.testing.ports import free_port
@@ -42,9 +42,9 @@ def reply(node: int, role: str, term: int = 3, leader: int = 0, **infos: Any) ->
     )
 
 
-def heard(node: int, cluster: str = "shop", **changes: Any) -> HeardServer:
+def seen_server(node: int, cluster: str = "shop", **changes: Any) -> SeenServer:
     address = ("10.0.0.9", 4000 + node)
-    server = HeardServer(NodeId(node), 1, address, NAMES[node], cluster, 77, 0, (1, 1))
+    server = SeenServer(NodeId(node), 1, address, NAMES[node], cluster, 77, 0, (1, 1))
     return evolve(server, **changes)
 
 
@@ -52,13 +52,15 @@ def texts(findings: list[Finding], *, good: bool) -> list[str]:
     return [each.text for each in findings if each.good is good]
 
 
-# --- a cluster ------------------------------------------------------------------------------------
+# --- running cluster ------------------------------------------------------------------------------
 
 THREE = [reply(1, "leader"), reply(2, "follower"), reply(3, "follower")]
 
 
-def test_all_is_well() -> None:
-    assert diagnose("shop", THREE) == [Finding(True, "north leads in term 3; voters: 3", "ok")]
+def test_healthy_cluster_has_one_good_finding() -> None:
+    assert diagnose("shop", THREE) == [
+        Finding(True, "north is the leader in term 3; voters: 3", "ok")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -71,29 +73,29 @@ def test_all_is_well() -> None:
         (20, 64, "20 MB of 64 MB"),
     ],
 )
-def test_a_disk_that_is_nearly_full(free_mb: int, total_mb: int, shown: str | None) -> None:
+def test_doctor_reports_a_nearly_full_disk(free_mb: int, total_mb: int, shown: str | None) -> None:
     disk = DiskSpace(free_mb * 10**6, total_mb * 10**6)
     found = texts(diagnose("shop", [*THREE[:2], replace(THREE[2], disk=disk)]), good=False)
     expected = [f"the disk of east is nearly full: {shown}"] if shown else []
     assert [text.partition(" are free")[0] for text in found] == expected
 
 
-def test_a_namesake_of_a_cluster_on_a_shared_log_is_reported_once() -> None:
+def test_duplicate_cluster_name_on_a_shared_log_is_reported_once() -> None:
     relay = replace(reply(1, "relay"), log=LogStatus("memory", "", ()))
-    found = diagnose("shop", [relay], Heard(servers=(heard(4, cluster_id=78),)))
+    found = diagnose("shop", [relay], Observations(servers=(seen_server(4, cluster_id=78),)))
     assert sum("another cluster is also named 'shop'" in each.text for each in found) == 1
 
 
-def test_who_still_uses_the_old_key() -> None:
+def test_doctor_lists_users_of_the_old_key() -> None:
     old = KeyInUse(b"aaaa", (KeyUser("till-7", "", 5), KeyUser("", "10.0.0.5", 4_000)))
     new = KeyInUse(b"bbbb", ())
     replies = [replace(THREE[0], keys=(new, old)), replace(THREE[1], keys=(old, new)), THREE[2]]
-    (_, said) = diagnose("shop", replies)
-    assert said.good
-    assert said.text == (
-        "servers understand several cluster keys. 61616161: used by south; by clients: till-7, "
-        "a key holder at 10.0.0.5 (66 min ago). 62626262: used by north; by no "
-        "client heard so far"
+    (_, message) = diagnose("shop", replies)
+    assert message.good
+    assert message.text == (
+        "the servers accept several cluster keys. 61616161: used by south; clients: till-7, "
+        "a key holder at 10.0.0.5 (66 min ago). 62626262: used by north; no "
+        "clients seen so far"
     )
 
 
@@ -103,20 +105,20 @@ DAY_US = 86_400 * SECOND_US
 
 
 @pytest.mark.parametrize(
-    ("time_us", "clocks_us", "said"),
+    ("time_us", "clocks_us", "message"),
     [
         (2 * SECOND_US, (0, 0, 3 * SECOND_US), []),
-        (DAY_US, (0, 0, 0), ["the cluster's time is 24 h ahead of the clock of north"]),
-        (9 * DAY_US, (0, 0, 0), ["the cluster's time is 9 days ahead of the clock of north"]),
-        (-DAY_US, (0, 0, 0), ["the cluster's time goes on without the clock of north"]),
-        (0, (0, 40 * SECOND_US, 0), ["the clock of south is 40 s ahead of that of north"]),
-        (0, (0, 0, -600 * SECOND_US), ["the clock of east is 10 min behind that of north"]),
+        (DAY_US, (0, 0, 0), ["the cluster time is 24 h ahead of the clock on north"]),
+        (9 * DAY_US, (0, 0, 0), ["the cluster time is 9 days ahead of the clock on north"]),
+        (-DAY_US, (0, 0, 0), ["the cluster time is not following the clock on north"]),
+        (0, (0, 40 * SECOND_US, 0), ["the clock on south is 40 s ahead of the clock on north"]),
+        (0, (0, 0, -600 * SECOND_US), ["the clock on east is 10 min behind the clock on north"]),
     ],
 )
-def test_a_time_that_is_far_from_the_clocks(
-    time_us: int, clocks_us: tuple[int, ...], said: list[str]
+def test_doctor_reports_clock_differences(
+    time_us: int, clocks_us: tuple[int, ...], message: list[str]
 ) -> None:
-    """All was "ok" while reservations were held for a day."""
+    """A wrong cluster time can keep reservations from expiring for a day."""
     first, second, third = (NOON_US + each for each in clocks_us)
     replies = [
         reply(1, "leader", time_us=NOON_US + time_us, clock_us=first),
@@ -124,347 +126,359 @@ def test_a_time_that_is_far_from_the_clocks(
         reply(3, "follower", clock_us=third),
     ]
     found = texts(diagnose("shop", replies), good=False)
-    assert [text.partition(":")[0].partition(",")[0] for text in found] == said
+    assert [text.partition(":")[0].partition(",")[0] for text in found] == message
 
 
-def test_servers_of_an_earlier_release_say_no_time() -> None:
+def test_clock_check_skips_servers_of_older_releases() -> None:
     replies = [reply(1, "leader"), reply(2, "follower", clock_us=NOON_US)]
     assert diagnose("shop", replies)[0].good
     assert not any("clock" in text for text in texts(diagnose("shop", replies), good=False))
 
 
-def test_a_replica_is_no_fault() -> None:
+def test_learner_is_not_a_problem() -> None:
     found = diagnose(
         "shop",
         [reply(1, "leader", _4="learner"), *THREE[1:], reply(4, "learner")],
     )
     assert texts(found, good=False) == []
     assert texts(found, good=True)[1] == (
-        "copies without a vote (voters are odd in number, at most 5): west"
+        "learners (a cluster has an odd number of voters, at most 5): west"
     )
 
 
-def test_a_replica_that_is_gone_is_mentioned() -> None:
-    """It is no vote that is missing; one that was switched off looks the same."""
+def test_unreachable_learner_is_only_a_note() -> None:
+    """No vote is missing, and the learner may have been shut down on purpose."""
     found = diagnose("shop", [reply(1, "leader", _4="unreachable"), *THREE[1:]])
-    assert found[1] == Finding(True, "copies without a vote that are not reached: west", "--")
+    assert found[1] == Finding(True, "unreachable learners: west", "--")
 
 
-def test_a_voter_that_is_gone_is_named() -> None:
+def test_doctor_names_an_unreachable_voter() -> None:
     found = diagnose("shop", [reply(1, "leader", _3="unreachable"), reply(2, "follower")])
-    assert texts(found, good=False) == ["east votes and is not reached"]
+    assert texts(found, good=False) == ["voter east is unreachable"]
 
 
-def test_who_is_missing_for_a_majority() -> None:
+def test_doctor_names_the_voters_missing_for_a_majority() -> None:
     (problem, *rest) = texts(diagnose("shop", [reply(2, "follower")]), good=False)
     assert problem.startswith(
-        "nobody leads: 2 of 3 votes are needed, and there are 1 (south). Start again: north, east. "
+        "no leader: 2 of 3 votes needed, available: 1 (south). Restart these servers: north, east. "
     )
-    assert "If too many are lost for good: distinv recover" in problem
-    assert rest == ["north votes and is not reached", "east votes and is not reached"]
+    assert "If too many servers are permanently lost, run `distinv recover`" in problem
+    assert rest == ["voter north is unreachable", "voter east is unreachable"]
 
 
 def renewed(node: int, name: str, role: str) -> StatusReply:
-    """A server that calls itself as a voter does, and has another id."""
+    """Return the reply of a server that has a voter's name but a different id."""
     return replace(reply(4, role), node=node, name=name)
 
 
-def test_who_runs_without_its_old_data_is_not_to_be_started() -> None:
-    """Containers without a volume: doctor named servers to start that were running."""
+def test_doctor_does_not_ask_to_restart_servers_that_lost_data() -> None:
+    """Containers without a volume are already running again, as new servers."""
     replies = [reply(2, "follower"), renewed(8, "north", "learner"), renewed(9, "east", "blank")]
     problem = texts(diagnose("shop", replies), good=False)[0]
-    assert "Start again" not in problem
-    assert "Without their old data, and so without their votes: north, east. If" in problem
+    assert "Restart these servers" not in problem
+    assert "These servers lost their data and their votes: north, east. If" in problem
     assert "distinv recover" in problem
     problem = texts(diagnose("shop", replies[:2]), good=False)[0]
-    assert "Start again: east. Without their old data, and so without their votes: north" in problem
+    assert (
+        "Restart these servers: east. These servers lost their data and their votes: north"
+        in problem
+    )
 
 
-def test_who_is_back_as_a_new_server_gets_its_vote_by_itself() -> None:
+def test_doctor_reports_a_voter_that_rejoined_as_a_new_server() -> None:
     replies = [reply(1, "leader", _3="unreachable"), THREE[1], renewed(9, "east", "learner")]
     (problem,) = texts(diagnose("shop", replies), good=False)
     assert problem.startswith(
-        "back without their old data, as new servers: east. They get the vote"
+        "these servers lost their data and rejoined as new servers: east. They automatically"
     )
 
 
-def test_for_how_long_nobody_leads() -> None:
+def test_doctor_reports_the_time_without_a_leader() -> None:
     (problem, *_) = diagnose("shop", [reply(2, "follower", no_quorum_us=83_000_000)])
-    assert problem.text.startswith("nobody leads (for 83 s now): 2 of 3 votes are needed")
+    assert problem.text.startswith("no leader for 83 s: 2 of 3 votes needed")
 
 
-def test_a_majority_without_a_leader() -> None:
+def test_doctor_reports_a_majority_without_a_leader() -> None:
     (problem, _) = texts(
         diagnose("shop", [reply(2, "follower"), reply(3, "candidate")]), good=False
     )
-    assert problem.startswith("nobody leads: 2 of 3 votes are needed, and there are 2. ")
-    assert "do south, east hear each other, and do their disks work?" in problem
+    assert problem.startswith("no leader: 2 of 3 votes needed, available: 2. ")
+    assert "check the logs and disks of south, east, and that they can reach each other" in problem
 
 
-def test_a_leader_that_only_the_others_reach() -> None:
+def test_doctor_reports_a_leader_that_only_followers_reach() -> None:
     (problem, _) = texts(
         diagnose("shop", [reply(2, "follower", leader=1), reply(3, "follower", leader=1)]),
         good=False,
     )
     assert problem == (
-        "north leads in term 3, according to south, east, and does not answer here. Does this "
-        "machine reach it at 10.0.0.9:4001?"
+        "north is the leader in term 3 according to south, east, but does not respond. Check "
+        "that this machine can reach it at 10.0.0.9:4001"
     )
 
 
-def test_a_leader_of_whom_a_single_follower_tells() -> None:
-    """A firewall lets this machine reach one server of three: nobody has to be started again."""
+def test_one_follower_is_enough_evidence_of_a_leader() -> None:
+    """If a firewall hides two of three servers, no server needs a restart."""
     problem = diagnose("shop", [reply(2, "follower", leader=1)])[0].text
-    assert problem.startswith("north leads in term 3, according to south, and does not answer here")
+    assert problem.startswith("north is the leader in term 3 according to south, but does not")
 
 
-def test_a_leader_of_whom_nothing_but_the_id_is_known() -> None:
+def test_unknown_leader_is_named_by_its_id() -> None:
     (problem, *_) = diagnose(
         "shop", [reply(2, "follower", leader=171), reply(3, "follower", leader=171)]
     )
-    assert problem.text.startswith("00000000000000ab leads in term 3, according to south, east, ")
-    assert problem.text.endswith("Does this machine reach it?")
+    assert problem.text.startswith("00000000000000ab is the leader in term 3 according to south")
+    assert problem.text.endswith("Check that this machine can reach it")
 
 
-def test_those_who_lost_the_leader_do_not_count_as_its_followers() -> None:
+def test_followers_without_a_quorum_are_no_evidence_of_a_leader() -> None:
     replies = [
         reply(2, "follower", leader=1, no_quorum_us=400_000),
         reply(3, "follower", leader=1, no_quorum_us=400_000),
     ]
-    assert diagnose("shop", replies)[0].text.startswith("nobody leads: ")
+    assert diagnose("shop", replies)[0].text.startswith("no leader: ")
 
 
-def test_a_blank_server_beside_the_cluster() -> None:
+def test_doctor_reports_a_server_that_has_not_joined() -> None:
     (problem,) = texts(diagnose("shop", [*THREE, reply(4, "blank")]), good=False)
-    assert problem.startswith("in reach of the cluster, but without its data: west.")
+    assert problem.startswith("these servers have not joined the cluster yet: west.")
 
 
-# --- birth ----------------------------------------------------------------------------------------
+# --- bootstrap ------------------------------------------------------------------------------------
 
 BLANK = [reply(2, "blank"), reply(1, "blank")]
 
 
-def test_a_cluster_that_is_not_born() -> None:
+def test_doctor_reports_a_cluster_that_is_not_bootstrapped() -> None:
     (problem,) = texts(diagnose("shop", BLANK), good=False)
-    assert problem.startswith("the cluster 'shop' is not born yet. Found so far: north, south. It ")
+    assert problem.startswith(
+        "cluster 'shop' is not bootstrapped yet. Servers found so far: north, south. Bootstrapping"
+    )
 
 
 @pytest.mark.parametrize(
     ("expected", "text"),
     [
-        ((3, 3), "They wait for 3 servers (--expect): start the others"),
-        ((3, 2), "They wait for 2 or 3: start all with the same --expect"),
-        ((0, 3), "They wait for as many as are there or 3: start all with the same --expect"),
+        ((3, 3), "They expect 3 servers (--expect): start the remaining ones"),
+        ((3, 2), "They disagree about --expect (2, 3): start them all with the same value"),
+        ((0, 3), "They disagree about --expect (unset, 3): start them all with the same value"),
         (
             (1, 1),
-            "They wait for 1 (--expect), and no more: start all with the number that there is",
+            "They expect only 1: restart them with --expect set to the actual number of servers",
         ),
-        ((2, 2), "It takes seconds; if this lasts, see their logs: do they hear each other?"),
-        ((0, 0), "It takes seconds; if this lasts, see their logs: do they hear each other?"),
+        ((2, 2), "if this persists, check their logs and that they can reach each other"),
+        ((0, 0), "if this persists, check their logs and that they can reach each other"),
     ],
 )
-def test_what_blank_servers_wait_for(expected: tuple[int, int], text: str) -> None:
+def test_doctor_explains_what_bootstrap_is_waiting_for(
+    expected: tuple[int, int], text: str
+) -> None:
     servers = tuple(
-        heard(node, cluster_id=0, expect=expect) for node, expect in zip((1, 2), expected)
+        seen_server(node, cluster_id=0, expect=expect) for node, expect in zip((1, 2), expected)
     )
-    (problem,) = diagnose("shop", BLANK, Heard(servers=servers))
-    assert problem.text.endswith(f". {text}")
+    (problem,) = diagnose("shop", BLANK, Observations(servers=servers))
+    assert problem.text.endswith(f" {text}")
 
 
-# --- nobody answers -------------------------------------------------------------------------------
+# --- no server responds ---------------------------------------------------------------------------
 
 KEYS = "it has the key 0badcafe, this process has no key"
 
 
-def why_nobody(**changes: Any) -> list[str]:
-    found = diagnose("shop", [], Heard(**changes))
+def problems_without_replies(**changes: Any) -> list[str]:
+    found = diagnose("shop", [], Observations(**changes))
     assert not any(each.good for each in found)
     return [each.text for each in found]
 
 
-def test_nothing_is_heard() -> None:
-    first, second = why_nobody(beacon_port=4999)
-    assert first == "no server of the cluster 'shop' answers"
-    assert second.startswith("nothing is heard at all. Does a server run (distinv serve)?")
-    assert "with the beacon port 4999?" in second
+def test_doctor_gives_advice_when_no_beacons_arrive() -> None:
+    first, second = problems_without_replies(beacon_port=4999)
+    assert first == "no server of cluster 'shop' responds"
+    assert second.startswith("no beacons received. Check that `distinv serve` is running")
+    assert "with beacon port 4999," in second
     assert "--servers HOST:PORT" in second
 
 
-def test_without_a_key_only_this_machine_is_searched() -> None:
-    (_, second) = why_nobody(here_only=True)
-    assert second.startswith("nothing is heard on this machine.")
+def test_doctor_without_a_key_searches_only_this_machine() -> None:
+    (_, second) = problems_without_replies(local_only=True)
+    assert second.startswith("no beacons received on this machine.")
     assert "--key FILE" in second
 
 
-def test_another_name_was_meant() -> None:
-    (_, second) = why_nobody(servers=(heard(1, "shops"), heard(2, "shops"), heard(3, "depot")))
+def test_doctor_lists_other_clusters_when_none_responds() -> None:
+    (_, second) = problems_without_replies(
+        servers=(seen_server(1, "shops"), seen_server(2, "shops"), seen_server(3, "depot"))
+    )
     assert second == (
-        "other clusters are heard: 'depot' (east at 10.0.0.9:4003); 'shops' (north at "
-        "10.0.0.9:4001, south at 10.0.0.9:4002). Is the name right?"
+        "found other clusters: 'depot' (east at 10.0.0.9:4003); 'shops' (north at "
+        "10.0.0.9:4001, south at 10.0.0.9:4002). Check the cluster name"
     )
 
 
-def test_a_cluster_that_announces_itself_and_does_not_answer() -> None:
-    (problem,) = why_nobody(servers=(heard(1), heard(2, "depot")))
-    assert problem.startswith("heard of the cluster 'shop', but no answer comes from: north at ")
+def test_beacons_without_responses_suggest_a_firewall() -> None:
+    (problem,) = problems_without_replies(servers=(seen_server(1), seen_server(2, "depot")))
+    assert problem.startswith("servers of cluster 'shop' send beacons but do not respond: north")
     assert "firewall" in problem
 
 
-def test_another_key() -> None:
-    _, problem = why_nobody(notices=(Notice("wrong_key", PLACE, KEYS),))
-    assert problem.startswith(f"heard with another key: 10.0.0.9:4747: {KEYS}. ")
+def test_different_key_is_a_problem_when_no_server_responds() -> None:
+    _, problem = problems_without_replies(notices=(Notice("wrong_key", PLACE, KEYS),))
+    assert problem.startswith(f"servers with a different key: 10.0.0.9:4747: {KEYS}. ")
     assert "--key FILE" in problem
 
 
-def test_nobody_at_the_addresses_that_were_given() -> None:
-    refused, silent, other = ("10.0.0.1", 1), ("10.0.0.2", 2), PLACE
-    _, first, second, third = why_nobody(
-        asked=(refused, silent, other),
-        refused=(refused,),
+def test_doctor_explains_each_given_address_that_fails() -> None:
+    closed, silent, other = ("10.0.0.1", 1), ("10.0.0.2", 2), PLACE
+    _, first, second, third = problems_without_replies(
+        given=(closed, silent, other),
+        closed=(closed,),
         notices=(Notice("wrong_key", PLACE, KEYS),),
     )
-    assert first.startswith("nobody listens at 10.0.0.1:1: is the port right")
-    assert second.startswith("10.0.0.2:2 says nothing.")
-    assert third.startswith("heard with another key: 10.0.0.9:4747")
+    assert first.startswith("nothing is listening at 10.0.0.1:1. Check the port")
+    assert second.startswith("no response from 10.0.0.2:2.")
+    assert third.startswith("servers with a different key: 10.0.0.9:4747")
 
 
-def test_the_port_for_announcements_is_taken() -> None:
-    (_, second) = why_nobody(deaf="the beacon port 4746/udp is held by another program")
+def test_doctor_reports_a_busy_beacon_port() -> None:
+    (_, second) = problems_without_replies(
+        listen_error="the beacon port 4746/udp is held by another program"
+    )
     assert second == (
-        "who announces itself cannot be heard: the beacon port 4746/udp is held by another program"
+        "cannot listen for beacons: the beacon port 4746/udp is held by another program"
     )
 
 
-# --- what does not belong there -------------------------------------------------------------------
+# --- conflicts and mismatches ---------------------------------------------------------------------
 
 
-def besides(**changes: Any) -> list[Finding]:
-    first, *rest = diagnose("shop", THREE, Heard(**changes))
+def extra_findings(**changes: Any) -> list[Finding]:
+    first, *rest = diagnose("shop", THREE, Observations(**changes))
     assert first.good
     return rest
 
 
-def test_clusters_of_other_names_are_nobodys_trouble() -> None:
-    assert besides(servers=(heard(4, "depot", cluster_id=5),)) == []
+def test_clusters_with_other_names_are_not_reported() -> None:
+    assert extra_findings(servers=(seen_server(4, "depot", cluster_id=5),)) == []
 
 
-def test_another_cluster_of_that_name() -> None:
-    (problem,) = besides(servers=(heard(1), heard(4, cluster_id=0xAB)))
+def test_doctor_reports_a_duplicate_cluster_name() -> None:
+    (problem,) = extra_findings(servers=(seen_server(1), seen_server(4, cluster_id=0xAB)))
     assert not problem.good
     assert problem.text.startswith(
-        "another cluster is also named 'shop' (00000000000000ab): west at 10.0.0.9:4004. The two "
-        "never merge"
+        "another cluster is also named 'shop' (00000000000000ab): west at 10.0.0.9:4004. The "
+        "two will never merge"
     )
 
 
-def test_another_cluster_of_that_name_that_only_the_client_met() -> None:
-    (problem,) = besides(notices=(Notice("foreign_cluster", PLACE, "…"),))
+def test_duplicate_cluster_name_is_reported_from_a_client_notice() -> None:
+    (problem,) = extra_findings(notices=(Notice("foreign_cluster", PLACE, "…"),))
     assert problem.text.startswith("another cluster is also named 'shop': 10.0.0.9:4747. ")
 
 
-def test_another_key_beside_a_cluster_that_works_is_mentioned() -> None:
-    """Most likely it is none of ours; and if it should be, it is named."""
-    (problem,) = besides(notices=(Notice("wrong_key", PLACE, KEYS),))
+def test_different_key_is_only_a_note_for_a_healthy_cluster() -> None:
+    """The server probably belongs to another cluster, but is listed in case it does not."""
+    (problem,) = extra_findings(notices=(Notice("wrong_key", PLACE, KEYS),))
     assert problem.mark == "--"
     assert problem.good
-    assert problem.text.startswith(f"heard with another key: 10.0.0.9:4747: {KEYS}. ")
+    assert problem.text.startswith(f"servers with a different key: 10.0.0.9:4747: {KEYS}. ")
 
 
-def test_a_server_of_another_version() -> None:
-    """By what it announces, or by what became of a greeting."""
+def test_doctor_reports_a_protocol_version_mismatch() -> None:
+    """The mismatch is detected from a beacon or from a failed handshake."""
     later = (SPEAKS[1] + 1, SPEAKS[1] + 2)
-    (problem,) = besides(servers=(heard(4, speaks=later),))
+    (problem,) = extra_findings(servers=(seen_server(4, speaks=later),))
     assert problem.text == (
-        f"no common version of the protocol with 10.0.0.9:4004: {mismatch(later, SPEAKS)}. Upgrade "
-        "the older one"
+        f"no protocol version in common with 10.0.0.9:4004: {mismatch(later, SPEAKS)}. Upgrade "
+        "the older side"
     )
     assert not problem.good
-    (problem,) = besides(notices=(Notice("version_mismatch", PLACE, "it speaks version 9"),))
-    assert problem.text.startswith("no common version of the protocol with 10.0.0.9:4747: it ")
+    (problem,) = extra_findings(notices=(Notice("version_mismatch", PLACE, "it speaks version 9"),))
+    assert problem.text.startswith("no protocol version in common with 10.0.0.9:4747: it ")
     assert not problem.good
 
 
-def test_a_disk_that_was_put_back() -> None:
-    """Nothing is wrong any more; but it must not be done again."""
+def test_rolled_back_disk_is_reported_as_a_note() -> None:
+    """The server has recovered, but the operator should not roll back a disk again."""
     replies = [THREE[0], replace(THREE[1], put_back_us=NOON_US), THREE[2]]
     (_, found) = diagnose("shop", replies)
     assert found.good
     assert "the disk of south was rolled back to an earlier state (2027-01-" in found.text
-    assert "Start a server with an empty directory instead" in found.text
+    assert "start the server with an empty directory" in found.text
 
 
-def test_two_processes_of_one_identity() -> None:
-    copy = heard(1, boot=2, address=PLACE)
-    (problem,) = besides(servers=(heard(1), copy, heard(2)))
+def test_doctor_reports_a_duplicate_server_id() -> None:
+    copy = seen_server(1, boot=2, address=PLACE)
+    (problem,) = extra_findings(servers=(seen_server(1), copy, seen_server(2)))
     assert not problem.good
     assert problem.text.startswith(
-        "two processes have the identity of north: 10.0.0.9:4001, 10.0.0.9:4747. Was a data "
+        "two processes have the server id of north: 10.0.0.9:4001, 10.0.0.9:4747. Was a data "
         "directory copied?"
     )
 
 
-def test_two_processes_of_one_identity_that_only_the_client_met() -> None:
-    (problem,) = besides(notices=(Notice("same_id", PLACE, "…"),))
+def test_duplicate_server_id_is_reported_from_a_client_notice() -> None:
+    (problem,) = extra_findings(notices=(Notice("same_id", PLACE, "…"),))
     assert problem.text.startswith(
-        "two processes have one identity, one of them at 10.0.0.9:4747. Was "
+        "two processes have the same server id; one is at 10.0.0.9:4747. Was "
     )
 
 
-def test_a_server_that_was_restarted_is_no_second_one() -> None:
-    """At the same place, or at another one and gone from the first."""
-    assert besides(servers=(heard(1), heard(1, boot=2))) == []
-    moved = heard(1, boot=2, address=PLACE)
-    assert besides(servers=(heard(1), moved), refused=(heard(1).address,)) == []
+def test_restarted_server_is_not_a_duplicate() -> None:
+    """The server restarts at the same address, or moves and its old port is closed."""
+    assert extra_findings(servers=(seen_server(1), seen_server(1, boot=2))) == []
+    moved = seen_server(1, boot=2, address=PLACE)
+    assert extra_findings(servers=(seen_server(1), moved), closed=(seen_server(1).address,)) == []
 
 
 # --- the command, against a real server -----------------------------------------------------------
 
 
-def test_the_doctor_finds_a_cluster_well(
+def test_doctor_command_passes_for_a_healthy_cluster(
     shop: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("distinv.cli.doctor.LISTEN_S", 0.3)  # it listens on if nobody has answered
+    # The doctor listens longer if no server has responded.
+    monkeypatch.setattr("distinv.cli.doctor.LISTEN_S", 0.3)
     done = shop("doctor", "--timeout", "60")
     assert done.status == 0
-    assert "leads in term" in done.out
+    assert "is the leader in term" in done.out
     assert done.out.startswith("ok  ")
     assert done.err == ""
     (finding,) = shop("doctor", "--timeout", "60", "--json").json["findings"]
     assert finding["good"] is True
 
 
-def test_the_doctor_finds_nobody(distinv: CommandLine) -> None:
+def test_doctor_command_fails_when_no_server_responds(distinv: CommandLine) -> None:
     nowhere = ("--cluster", "no-such", "--beacon-port", str(free_port()), "--timeout", "0.5")
     done = distinv("doctor", *nowhere)
     assert done.status == 1
     first, second = done.out.splitlines()
-    assert first == "!!  no server of the cluster 'no-such' answers"
-    assert "nothing is heard on this machine" in second
+    assert first == "!!  no server of cluster 'no-such' responds"
+    assert "no beacons received on this machine" in second
     assert [each["good"] for each in distinv("doctor", *nowhere, "--json").json["findings"]] == [
         False,
         False,
     ]
 
 
-def test_the_doctor_names_an_address_where_nobody_listens(distinv: CommandLine) -> None:
+def test_doctor_command_reports_a_closed_port(distinv: CommandLine) -> None:
     address = f"127.0.0.1:{free_port()}"
     done = distinv("doctor", "--cluster", "no-such", "--servers", address, "--timeout", "0.5")
     assert done.status == 1
-    assert f"nobody listens at {address}" in done.out
+    assert f"nothing is listening at {address}" in done.out
 
 
-def test_the_doctor_names_another_key(
+def test_doctor_command_reports_a_different_key(
     one_server: ServerProcesses, distinv: CommandLine, tmp_path: Path
 ) -> None:
     key = tmp_path / "key"
     assert distinv("keygen", str(key)).status == 0
     port = ("--beacon-port", str(one_server.beacon_port))
     command = ("doctor", "--cluster", one_server.cluster, *port, "--key", str(key))
-    for _ in range(60):  # until a beacon falls into the time in which it listens
+    for _ in range(60):  # Retry until a beacon arrives while the doctor is listening.
         done = distinv(*command, "--timeout", "0.6")
-        if "heard with another key" in done.out:
+        if "servers with a different key" in done.out:
             break
     assert done.status == 1
-    assert "!!  heard with another key: 127.0.0.1:" in done.out
+    assert "!!  servers with a different key: 127.0.0.1:" in done.out
     assert "the peer has no key, but this process has the key" in done.out
     assert done.err == ""

@@ -1,4 +1,4 @@
-"""`distinv import`, `export` and `verify`: files in and out, and the proof of a store."""
+"""Tests for `distinv import`, `export` and `verify`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Write: TypeAlias = Callable[..., str]
 
 @pytest.fixture
 def write(tmp_path: Path) -> Write:
-    """Makes a file of lines."""
+    """Return a function that writes lines to a file and returns its path."""
 
     def write(name: str, *lines: str) -> str:
         path = tmp_path / name
@@ -28,54 +28,54 @@ def write(tmp_path: Path) -> Write:
     return write
 
 
-def test_a_file_is_applied_once(shop: CommandLine, write: Write) -> None:
+def test_importing_a_file_twice_applies_it_once(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-1")
     file = write("came.csv", "sku,quantity", "imp-1,5")
     assert shop("import", file, "--kind", "receive").out == "1 lines, 1 applied\n"
     again = shop("import", file, "--kind", "receive")
     assert (again.status, again.out) == (
         0,
-        "1 lines, 0 applied, 1 were there from an earlier run. To apply them once more, give "
-        "another --import-id\n",
+        "1 lines, 0 applied, 1 already applied by an earlier run. To apply them again, use a "
+        "different --import-id\n",
     )
     assert shop("level", "imp-1", "--json").json["on_hand"] == 15
 
 
-def test_the_format_is_that_of_the_name(shop: CommandLine, write: Write) -> None:
+def test_import_format_defaults_to_the_file_extension(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-2")
     file = write("came.jsonl", '{"sku": "imp-2", "quantity": 5}')
     assert shop("import", file, "--kind", "receive").status == 0
     assert shop("import", file, "--kind", "receive", "--format", "csv").status == 2
 
 
-def test_a_trial_shows_what_would_change(shop: CommandLine, write: Write) -> None:
+def test_import_dry_run_shows_what_would_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-4")
     file = write("count.csv", "Code,Stock,Price", "imp-4,7,1.20", "imp-5,3,2.00", "imp-6,,0.10")
     tried = shop("import", file, "--kind", "set", "--dry-run")
     assert tried.status == 0
     assert tried.out.splitlines() == [
         "note: ignored 1 line without a quantity (see line 4)",
-        "not needed: Price",
+        "unused columns: Price",
         "new items: imp-5",
-        "2 levels change; the largest:",
+        "2 levels would change; the largest changes:",
         "sku    location  before  after",
         "-----  --------  ------  -----",
         "imp-4  main          10      7",
         "imp-5  main           0      3",
-        "3 lines, 1 ask for nothing, 0 would be refused",
+        "3 lines, 1 without effect, 0 would be rejected",
     ]
     assert shop("level", "imp-4", "--json").json["on_hand"] == 10
 
 
-def test_headings_can_be_explained_and_remembered(
+def test_import_heading_mapping_can_be_saved_and_reused(
     shop: CommandLine, write: Write, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     stocked(shop, "imp-7")
     file = write("came.csv", "Ding,Zahl", "imp-7,5")
     assert "--map" in shop("import", file, "--kind", "receive").err
-    said = ("--map", "Ding=sku", "--map", "Zahl=quantity", "--remember", "supplier")
-    assert shop("import", file, "--kind", "receive", *said).status == 0
+    message = ("--map", "Ding=sku", "--map", "Zahl=quantity", "--remember", "supplier")
+    assert shop("import", file, "--kind", "receive", *message).status == 0
     file = write("next.csv", "Ding,Zahl", "imp-7,6")
     assert shop("import", file, "--kind", "receive", "--remember", "supplier").status == 0
     assert shop("import", file, "--kind", "receive", "--remember", "other").status == 2
@@ -83,7 +83,7 @@ def test_headings_can_be_explained_and_remembered(
     assert shop("level", "imp-7", "--json").json["on_hand"] == 21
 
 
-def test_what_is_refused_can_be_corrected_in_a_file_of_its_own(
+def test_rejected_lines_can_be_corrected_and_imported_separately(
     shop: CommandLine, write: Write, tmp_path: Path
 ) -> None:
     stocked(shop, "imp-8")
@@ -92,14 +92,14 @@ def test_what_is_refused_can_be_corrected_in_a_file_of_its_own(
     ran = shop("import", file, "--kind", "receive", "--skip-errors", "--refused", str(rest))
     assert (ran.status, ran.out.splitlines()[-1]) == (
         1,
-        "2 lines, 1 applied, 1 refused: import those in a file of their own",
+        "2 lines, 1 applied, 1 rejected. Import the rejected lines from a separate file",
     )
     rest.write_text(rest.read_text("utf-8-sig").replace("2.5", "2"), "utf-8")
     assert shop("import", str(rest), "--kind", "receive").status == 0
     assert shop("level", "imp-8", "--json").json["on_hand"] == 17
 
 
-def test_scans_go_into_a_stocktake(shop: CommandLine, write: Write) -> None:
+def test_count_import_records_scans(shop: CommandLine, write: Write) -> None:
     stocked(shop, "4006381333931")
     count = str(shop("count", "open", "--json").json["id"])
     file = write("scans.txt", "4006381333931", "4006381333931")
@@ -110,11 +110,11 @@ def test_scans_go_into_a_stocktake(shop: CommandLine, write: Write) -> None:
     shop("count", "discard", count)
 
 
-def test_a_file_with_a_wrong_line_can_be_corrected(shop: CommandLine, write: Write) -> None:
+def test_invalid_line_stops_an_import_before_any_change(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-3")
     file = write("came.csv", "sku,quantity", "imp-3,5", "imp-3,2.5")
     rehearsed = shop("import", file, "--kind", "receive", "--dry-run")
-    assert (rehearsed.status, rehearsed.out.splitlines()[-1]) == (1, "2 lines, 1 would be refused")
+    assert (rehearsed.status, rehearsed.out.splitlines()[-1]) == (1, "2 lines, 1 would be rejected")
     stopped = shop("import", file, "--kind", "receive")
     assert stopped.status == 1
     assert stopped.out.splitlines()[2].split()[:2] == ["3", "invalid_quantity"]
@@ -122,32 +122,36 @@ def test_a_file_with_a_wrong_line_can_be_corrected(shop: CommandLine, write: Wri
     assert shop("level", "imp-3", "--json").json["on_hand"] == 10
 
 
-def test_who_has_applied_a_part_is_not_told_to_correct_the_file() -> None:
-    """A corrected file is another one: all that this one has applied would be applied again."""
+def test_partial_import_advises_resuming_with_the_same_file() -> None:
+    """A corrected file would be a new import, and would repeat the lines already applied."""
     wrong = (LineError(4, "insufficient_stock", "9 wanted"),)
     nothing = ImportReport("x", lines=9, applied=0, replayed=0, refused=1, errors=wrong, seq=0)
     part = ImportReport("x", lines=9, applied=2, replayed=0, refused=1, errors=wrong, seq=7)
     assert "Correct the file" in _summary(nothing)
-    assert "this very file with --skip-errors" in _summary(part)
+    assert "the unchanged file with --skip-errors" in _summary(part)
 
 
-def test_an_export_is_one_file_with_its_moment_beside_it(shop: CommandLine, tmp_path: Path) -> None:
+def test_export_writes_a_file_and_reports_its_seq_and_digest(
+    shop: CommandLine, tmp_path: Path
+) -> None:
     stocked(shop, "exp-1", 7)
     file = tmp_path / "stock.csv"
-    told = shop("export", str(file), "--json").json
-    assert told["digest"] == shop("digest", "--json").json["digest"]
+    reported = shop("export", str(file), "--json").json
+    assert reported["digest"] == shop("digest", "--json").json["digest"]
     assert '"exp-1","main",7\n' in file.read_text("utf-8")
-    assert f"{told['rows']} rows at seq {told['seq']}" in shop("export", str(file)).out
+    assert f"{reported['rows']} rows at seq {reported['seq']}" in shop("export", str(file)).out
     assert shop("export", "-").status == 2
 
 
-def test_a_sound_store_and_a_damaged_one(distinv: CommandLine, tmp_path: Path) -> None:
+def test_verify_passes_an_intact_store_and_fails_a_damaged_one(
+    distinv: CommandLine, tmp_path: Path
+) -> None:
     path = tmp_path / "stock.sqlite3"
     with InventoryStore(path) as store:
         store.put_item("MUG")
         store.receive({"MUG": 3})
     sound = distinv("verify", str(path))
-    assert (sound.status, sound.out) == (0, f"{path}, seq 2: 2 ledger rows, no difference\n")
+    assert (sound.status, sound.out) == (0, f"{path}, seq 2: 2 ledger rows, no differences\n")
     database = sqlite3.connect(path)
     with database:
         database.execute("UPDATE levels SET on_hand = 4")
@@ -155,12 +159,12 @@ def test_a_sound_store_and_a_damaged_one(distinv: CommandLine, tmp_path: Path) -
     damaged = distinv("verify", str(path))
     assert damaged.status == 1
     assert "this store is damaged" in damaged.out
-    told = distinv("verify", str(path), "--json").json
-    assert told["verdict"] == "damaged"
-    assert any("level ('MUG', 'main')" in problem for problem in told["problems"])
+    reported = distinv("verify", str(path), "--json").json
+    assert reported["verdict"] == "damaged"
+    assert any("level ('MUG', 'main')" in problem for problem in reported["problems"])
 
 
-def test_what_is_no_store_is_not_verified(distinv: CommandLine, tmp_path: Path) -> None:
+def test_verify_rejects_a_directory_without_a_store(distinv: CommandLine, tmp_path: Path) -> None:
     ran = distinv("verify", str(tmp_path))
     assert ran.status == 2
     assert "not a server's data directory" in ran.err

@@ -1,4 +1,4 @@
-"""Ctrl-C while a command waits for its answer: what has become of it?"""
+"""Reporting of a command's outcome when Ctrl-C interrupts the wait for its response."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from distinv.testing.ports import free_port
 
 
 def press_ctrl_c(*_: object) -> None:
-    """In a moment, when this process waits again."""
+    """Send SIGINT shortly, when this process is waiting again."""
     Timer(0.05, os.kill, (os.getpid(), signal.SIGINT)).start()
 
 
 @pytest.fixture(autouse=True)
 def _interruptible() -> Iterator[None]:
-    """Whoever starts the tests in the background has Ctrl-C ignored."""
+    """Restore the SIGINT handler, since tests started in the background ignore the signal."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
@@ -33,12 +33,13 @@ def backend(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-def test_what_was_sent_may_be_applied_and_can_be_asked_for(
+def test_interrupt_after_sending_reports_an_unknown_outcome(
     shop: CommandLine, backend: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stocked(shop, f"int-{backend}")
     with monkeypatch.context() as patch:
-        patch.setattr(ClientSession, "_on_reply", press_ctrl_c)  # instead of taking the answer
+        # Interrupt instead of handling the reply.
+        patch.setattr(ClientSession, "_on_reply", press_ctrl_c)
         ran = shop("ship", f"int-{backend}=1", "--backend", backend, "--json")
     assert ran.status == 130
     error = ran.json["error"]
@@ -47,7 +48,7 @@ def test_what_was_sent_may_be_applied_and_can_be_asked_for(
     assert shop("resolve", error["idempotency_key"], "--json").json["levels"][0]["on_hand"] == 9
 
 
-def test_what_was_not_sent_is_not_applied(
+def test_interrupt_before_sending_reports_not_applied(
     distinv: CommandLine, backend: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     submit = ClientSession.submit
@@ -62,19 +63,19 @@ def test_what_was_not_sent_is_not_applied(
     assert ran.err == "distinv: Interrupted. The command was not applied.\n"
 
 
-def test_a_failure_with_a_key_does_not_speak_for_earlier_runs(distinv: CommandLine) -> None:
+def test_failure_with_an_idempotency_key_warns_about_earlier_runs(distinv: CommandLine) -> None:
     ship = "ship", "a=1", "--cluster", "nobody-here", "--timeout", "0.05"
     assert "earlier run" in distinv(*ship, "--idempotency-key", "order-7").err
     assert "earlier run" not in distinv(*ship).err
 
 
-AGAIN = "Import the file again, unchanged: what has been applied of it is not applied again.\n"
+AGAIN = "Import the unchanged file again; lines that were already applied will be skipped.\n"
 
 
-def test_an_interrupted_import_can_be_given_again(
+def test_interrupted_import_can_be_repeated(
     shop: CommandLine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """It is many commands, and was told the fate of the last one only."""
+    """An import sends many commands, so the message must not describe only the last one."""
     stocked(shop, "int-import")
     file = tmp_path / "delivery.csv"
     file.write_text("sku,quantity\nint-import,1\n")
@@ -86,9 +87,7 @@ def test_an_interrupted_import_can_be_given_again(
     assert shop("level", "int-import", "--json").json["on_hand"] == 11
 
 
-def test_an_import_that_loses_its_servers_can_be_given_again(
-    distinv: CommandLine, tmp_path: Path
-) -> None:
+def test_import_without_servers_advises_repeating_it(distinv: CommandLine, tmp_path: Path) -> None:
     file = tmp_path / "delivery.csv"
     file.write_text("sku,quantity\na,1\n")
     nobody = ("--cluster", "nobody-here", "--beacon-port", str(free_port()), "--timeout", "0.1")

@@ -1,4 +1,4 @@
-"""`status` and `doctor` name a server that is configured otherwise, and what differs."""
+"""`status` and `doctor` report a server whose limits differ from the others'."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def reply(node: int, role: str, limits: Limits = Limits()) -> StatusReply:  # no
 REPLIES = [reply(3, "follower", Limits(keys_max=5)), reply(1, "leader"), reply(2, "follower")]
 
 
-def test_status_shows_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_reports_mismatched_limits(capsys: pytest.CaptureFixture[str]) -> None:
     found = cluster_status(REPLIES, {})
     assert found.other_limits == (SAID,)
     status.show(found)
@@ -40,7 +40,7 @@ def test_status_shows_it(capsys: pytest.CaptureFixture[str]) -> None:
     assert cluster_status(REPLIES[1:], {}).other_limits == ()
 
 
-def test_doctor_says_what_to_do() -> None:
+def test_doctor_gives_advice_for_mismatched_limits() -> None:
     (found,) = [each for each in diagnose("shop", REPLIES) if SAID in each.text]
     assert not found.good
     assert "Give all servers the same limits" in found.text

@@ -1,4 +1,4 @@
-"""The log as JSON lines."""
+"""Tests for `--log-format json`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from distinv.cli.output import JsonLogFormatter
 
 
-def test_a_line_is_an_object() -> None:
+def test_json_log_formatter_writes_one_object_per_line() -> None:
     try:
         raise ValueError("broken\x1b[2J")
     except ValueError:
@@ -20,17 +20,17 @@ def test_a_line_is_an_object() -> None:
     line = JsonLogFormatter().format(record)
     assert line.isascii()
     assert "\n" not in line
-    told = json.loads(line)
-    assert (told["level"], told["logger"], told["message"]) == (
+    reported = json.loads(line)
+    assert (reported["level"], reported["logger"], reported["message"]) == (
         "error",
         "distinv",
         "n1: é\nis down",
     )
-    assert told["time"].endswith("+00:00")
-    assert "broken" in told["traceback"]
+    assert reported["time"].endswith("+00:00")
+    assert "broken" in reported["traceback"]
 
 
-def test_a_server_writes_so(tmp_path: Path) -> None:
+def test_serve_writes_a_json_log(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "distinv", "serve", "--cluster", "lines", "--data"]
     ran = subprocess.run(
         [*command, str(tmp_path / "n1"), "--log-format", "json", "--until-stdin-closes"],

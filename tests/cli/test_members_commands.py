@@ -1,4 +1,4 @@
-"""`distinv promote`, `remove`, `leave`, `hand-over`: one clear line, whatever is asked for."""
+"""Output and errors of `distinv promote`, `remove`, `leave` and `hand-over`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 from attrs import frozen
 from command_line import CommandLine, Ran
 
-from distinv.cli.members import who_leads
+from distinv.cli.members import wait_for_successor
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
 
@@ -22,7 +22,7 @@ DEADLINE_S = 60.0
 
 @frozen
 class Cluster:
-    """Four servers, of which three vote, and the command line to ask them with."""
+    """A cluster of three voters and a learner, with a command runner for it."""
 
     portal: BlockingPortal
     processes: ServerProcesses
@@ -40,7 +40,7 @@ class Cluster:
         ]
 
     def eventually(self, condition: Callable[[], bool]) -> None:
-        """Look until it holds: nothing is assumed about how long that takes."""
+        """Poll until the condition holds, or fail at the deadline."""
         end = time.monotonic() + DEADLINE_S
         while not condition():
             assert time.monotonic() < end, self.run("status").out
@@ -54,7 +54,7 @@ Four = Callable[[], tuple[BlockingPortal, ServerProcesses]]
 
 @pytest.fixture(scope="module")
 def four(quick_program: tuple[str, str]) -> Iterator[Four]:
-    """Return the shared servers; new ones if a test has sent one away, so any order works."""
+    """Return the shared servers, replacing them if one has left, so tests run in any order."""
     with start_blocking_portal() as portal, ExitStack() as stack:
         started: list[ServerProcesses] = []
 
@@ -76,38 +76,40 @@ def cluster(four: Four, capsys: pytest.CaptureFixture[str]) -> Cluster:
 
 
 def one_line(ran: Ran) -> str:
-    """What was said on standard error: one line of the command's, and nothing else."""
+    """Check that standard error has exactly one line, and return its message."""
     assert ran.err.startswith("distinv: ")
     assert ran.err.count("\n") == 1
     return ran.err.removeprefix("distinv: ").rstrip("\n")
 
 
 @pytest.mark.parametrize("order", ["promote", "remove", "leave", "hand-over"])
-def test_a_server_that_is_not_there(order: str, cluster: Cluster) -> None:
+def test_admin_commands_reject_an_unknown_server(order: str, cluster: Cluster) -> None:
     ran = cluster.run(order, "nobody", "--json")
     assert ran.status == 1
-    said = one_line(ran)
-    assert said.startswith("There is no server 'nobody' in this cluster. Its servers are ")
-    assert ran.json == {"error": {"code": "not_found", "message": said, "retryable": False}}
+    message = one_line(ran)
+    assert message.startswith("There is no server 'nobody' in this cluster. Its servers are ")
+    assert ran.json == {"error": {"code": "not_found", "message": message, "retryable": False}}
     for server in cluster.processes.servers:
-        assert server.name in said
+        assert server.name in message
 
 
-def test_leadership_is_handed_over(cluster: Cluster) -> None:
+def test_hand_over_transfers_leadership(cluster: Cluster) -> None:
     (leader,) = cluster.named("leader")
     done = cluster.run("hand-over")
     assert done.status == 0
     assert done.err == ""
-    other = done.out.removesuffix(" leads\n")
+    other = done.out.removesuffix(" is the leader\n")
     assert other in {server.name for server in cluster.processes.servers} - {leader}
     done = cluster.run("hand-over", leader, "--json")
-    assert done.json == {"done": f"{leader} leads"}
-    assert cluster.run("hand-over", leader).out == f"{leader} leads\n", "it is so already"
+    assert done.json == {"done": f"{leader} is the leader"}
+    assert cluster.run("hand-over", leader).out == f"{leader} is the leader\n", (
+        "it was the leader already"
+    )
     assert cluster.named("leader") == [leader]
 
 
 class _Followers:
-    """A client whose servers follow the leader of before for another moment."""
+    """Fake client that reports a scripted sequence of leaders."""
 
     def __init__(self, *leaders: str | None) -> None:
         self.leaders = [*leaders]
@@ -119,23 +121,23 @@ class _Followers:
 
 @pytest.mark.anyio
 @pytest.mark.parametrize(
-    ("successor", "leaders", "told"),
+    ("successor", "leaders", "reported"),
     [
-        (None, ("s1", None, "s1", "s3"), "s3 leads"),
-        ("s2", ("s1", "s2"), "s2 leads"),
-        (3, (None, "s1", "s3"), "s3 leads"),
-        ("s1", ("s1",), "s1 leads"),
+        (None, ("s1", None, "s1", "s3"), "s3 is the leader"),
+        ("s2", ("s1", "s2"), "s2 is the leader"),
+        (3, (None, "s1", "s3"), "s3 is the leader"),
+        ("s1", ("s1",), "s1 is the leader"),
     ],
 )
-async def test_the_leader_of_before_is_not_taken_for_its_successor(
-    successor: str | int | None, leaders: tuple[str | None, ...], told: str
+async def test_hand_over_does_not_report_the_previous_leader(
+    successor: str | int | None, leaders: tuple[str | None, ...], reported: str
 ) -> None:
-    """The order was done, some servers had not heard of it, and the old leader was named."""
+    """Right after a transfer, some servers still name the previous leader."""
     followers: Any = _Followers(*leaders)
-    assert await who_leads(followers, successor, "s1") == told
+    assert await wait_for_successor(followers, successor, "s1") == reported
 
 
-def test_who_has_no_vote_cannot_lead(cluster: Cluster) -> None:
+def test_hand_over_to_a_learner_is_rejected(cluster: Cluster) -> None:
     cluster.eventually(lambda: len(cluster.named("learner", votes=False)) == 1)
     (learner,) = cluster.named("learner", votes=False)
     ran = cluster.run("hand-over", learner)
@@ -143,34 +145,34 @@ def test_who_has_no_vote_cannot_lead(cluster: Cluster) -> None:
     assert one_line(ran) == f"{learner} has no vote and cannot lead: promote it first"
 
 
-def test_a_server_may_be_named_by_its_id(cluster: Cluster) -> None:
+def test_server_can_be_given_by_its_id(cluster: Cluster) -> None:
     (leader,) = (each for each in cluster.servers() if each["role"] == "leader")
     node = f"{leader['node']:016x}"
-    assert cluster.run("promote", node).out == f"{node} votes\n"
+    assert cluster.run("promote", node).out == f"{node} is now a voter\n"
     assert cluster.run("promote", "0123456789abcdef").status == 1
     assert cluster.run("promote", "0123456789abcdeg").status == 1
 
 
-def test_three_become_one_only_with_yes(cluster: Cluster) -> None:
-    """Last in this file, because the next test would need new servers."""
+def test_shrinking_to_one_voter_requires_yes(cluster: Cluster) -> None:
+    """This runs after the other four-server tests, which would otherwise need new servers."""
     cluster.eventually(lambda: len(cluster.named("learner", votes=False)) == 1)
     (learner,) = cluster.named("learner", votes=False)
     done = cluster.run("remove", learner, "--json")
-    assert done.json == {"done": f"{learner} does not vote any more"}
+    assert done.json == {"done": f"{learner} is no longer a voter"}
     leaving = cluster.named("follower")[0]
     for order in ("remove", "leave"):
         ran = cluster.run(order, leaving, "--json")
         assert ran.status == 2
-        said = one_line(ran)
-        assert said.startswith(
+        message = one_line(ran)
+        assert message.startswith(
             "this would leave only one voter: the other servers would be learners"
         )
-        assert "--yes" in said
+        assert "--yes" in message
         assert ran.json["error"]["code"] == "invalid_request"
     assert cluster.settled(), "nothing was changed"
     done = cluster.run("leave", leaving, "--yes")
     assert done.status == 0
-    assert done.out == f"{leaving} has left and stops\n"
+    assert done.out == f"{leaving} has left the cluster and is stopping\n"
     process = cluster.processes[leaving]
     assert cluster.portal.call(process.wait_ended) == 0
     cluster.eventually(lambda: len(cluster.named("leader")) == 1)
@@ -178,34 +180,36 @@ def test_three_become_one_only_with_yes(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("order", ["remove", "leave"])
-def test_the_last_server_is_needed(
+def test_last_server_cannot_leave_or_be_removed(
     order: str, one_server: ServerProcesses, shop: CommandLine
 ) -> None:
     (server,) = one_server.servers
     ran = shop(order, server.name, "--yes", "--json")
     assert ran.status == 2
-    said = one_line(ran)
-    assert said.startswith(
+    message = one_line(ran)
+    assert message.startswith(
         "no other server could vote, so the cluster cannot exist without this server. Start another"
     )
-    assert ran.json["error"]["message"] == said
+    assert ran.json["error"]["message"] == message
 
 
-def test_nobody_is_there_to_take_over(shop: CommandLine) -> None:
+def test_hand_over_fails_without_another_voter(shop: CommandLine) -> None:
     ran = shop("hand-over")
     assert ran.status == 2
     assert one_line(ran).startswith("no other voter is available to take over")
 
 
 @pytest.mark.parametrize("order", ["promote", "remove", "leave"])
-def test_no_server_is_named(order: str, distinv: CommandLine) -> None:
+def test_membership_commands_require_a_server_argument(order: str, distinv: CommandLine) -> None:
     ran = distinv(order, "--cluster", "shop")
     assert ran.status == 2
     assert "required: SERVER" in ran.err
 
 
 @pytest.mark.parametrize("arguments", [("promote", "a"), ("leave", "a"), ("hand-over",)])
-def test_no_cluster_is_there(arguments: tuple[str, ...], distinv: CommandLine) -> None:
+def test_admin_commands_report_an_unreachable_cluster(
+    arguments: tuple[str, ...], distinv: CommandLine
+) -> None:
     nowhere = ("--cluster", "no-such", "--beacon-port", str(free_port()), "--timeout", "0.3")
     ran = distinv(*arguments, *nowhere, "--json")
     assert ran.status == 3

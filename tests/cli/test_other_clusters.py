@@ -1,4 +1,4 @@
-"""A wrong name is the usual reason why nobody answers."""
+"""The hint about other clusters that is added when no server responds."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from test_beacon_listener import beacon, datagrams
 
 from distinv.cli import other_clusters
-from distinv.cli.other_clusters import naming_others
+from distinv.cli.other_clusters import with_cluster_hint
 from distinv.cli.problems import describe
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.errors import NoServer, Rejected
@@ -46,8 +46,8 @@ def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(other_clusters, "SOON_S", 0.0)
 
 
-async def test_other_clusters_are_named() -> None:
-    """One bare line said that nobody answers; `distinv doctor` knew who does."""
+async def test_no_server_error_lists_other_clusters() -> None:
+    """A mistyped cluster name is the usual cause."""
     port = free_port()
 
     async def announce() -> None:
@@ -63,35 +63,37 @@ async def test_other_clusters_are_named() -> None:
         async with anyio.create_task_group() as group:
             group.start_soon(announce)
             try:
-                await naming_others(options(port), nobody)
+                await with_cluster_hint(options(port), nobody)
             except NoServer as error:
                 failure = error
             group.cancel_scope.cancel()
     assert failure is not None
     assert describe(failure)["message"] == (
-        "No server of the cluster 'shpo' answers. Found other clusters: 'shop'. Is the name right "
-        "(--cluster)?"
+        "No server of the cluster 'shpo' answers. Found other clusters: 'shop'. Check the name "
+        "given with --cluster."
     )
 
 
-async def test_when_nobody_is_heard_doctor_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_server_error_suggests_doctor_if_no_cluster_is_found(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async def nobody_for_a_while() -> NoReturn:
         await anyio.wait_all_tasks_blocked()
         await nobody()
 
     monkeypatch.setattr(other_clusters, "LISTEN_S", 0.0)
     with pytest.raises(NoServer) as raised:
-        await naming_others(options(free_port()), nobody_for_a_while)
-    assert "`distinv doctor` says more" in describe(raised.value)["message"]
+        await with_cluster_hint(options(free_port()), nobody_for_a_while)
+    assert "run `distinv doctor` for details" in describe(raised.value)["message"]
 
 
-async def test_whoever_names_servers_is_not_told_of_others() -> None:
+async def test_explicit_servers_disable_the_cluster_hint() -> None:
     with pytest.raises(NoServer) as raised:
-        await naming_others(options(free_port(), servers="127.0.0.1:1"), nobody)
+        await with_cluster_hint(options(free_port(), servers="127.0.0.1:1"), nobody)
     assert describe(raised.value)["message"] == "No server of the cluster 'shpo' answers."
 
 
-async def test_what_else_comes_of_it_is_left_alone() -> None:
+async def test_cluster_hint_leaves_other_results_and_errors_alone() -> None:
     async def refuse() -> NoReturn:
         raise Rejected("no")
 
@@ -99,5 +101,5 @@ async def test_what_else_comes_of_it_is_left_alone() -> None:
         return 7
 
     with pytest.raises(Rejected):
-        await naming_others(options(free_port()), refuse)
-    assert await naming_others(options(free_port()), succeed) == 7
+        await with_cluster_hint(options(free_port()), refuse)
+    assert await with_cluster_hint(options(free_port()), succeed) == 7

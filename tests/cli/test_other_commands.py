@@ -1,4 +1,4 @@
-"""The commands that ask no cluster, and the command line as a whole."""
+"""Commands that need no cluster, and behavior common to the whole CLI."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ def test_keygen_writes_a_private_file_once(distinv: CommandLine, tmp_path: Path)
     assert key is not None
     again = distinv("keygen", str(path))
     assert again.status == 2
-    assert again.err == f"distinv: {path} exists already: name another file\n"
+    assert again.err == f"distinv: {path} already exists; choose another file name\n"
     assert load_key(path) == key
     assert "cannot write" in distinv("keygen", str(tmp_path / "none" / "key")).err
 
 
-def test_plugins_are_listed_with_where_they_come_from(distinv: CommandLine) -> None:
+def test_plugins_lists_each_plugin_with_its_package(distinv: CommandLine) -> None:
     listed = distinv("plugins", "--json").json["plugins"]
     names = {(each["kind"], each["name"]) for each in listed if each["distribution"] == "distinv"}
     assert {
@@ -78,19 +78,19 @@ def test_simulate_runs_many_seeds(distinv: CommandLine) -> None:
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (("simulate", "--seeds", "5:5"), "there is no seed in it"),
-        (("simulate", "--seeds", "5"), "give A:B"),
-        (("simulate", "--seeds", "a:b"), "give A:B"),
-        (("simulate", "--seeds", "0:2", "--trace"), "need a single seed"),
+        (("simulate", "--seeds", "5:5"), "the range is empty"),
+        (("simulate", "--seeds", "5"), "expected A:B"),
+        (("simulate", "--seeds", "a:b"), "expected A:B"),
+        (("simulate", "--seeds", "0:2", "--trace"), "require a single seed"),
         (("simulate", "--jobs", "0"), "at least 1"),
         (("demo", "--servers", "0"), "at least 1"),
         (("serve",), "--data"),
-        (("sing",), "invalid choice: 'sing': `distinv --help` lists them"),
-        (("stauts",), "invalid choice: 'stauts': did you mean status?"),
+        (("sing",), "invalid choice: 'sing'; see `distinv --help`"),
+        (("stauts",), "invalid choice: 'stauts'; did you mean status?"),
         ((), "COMMAND"),
     ],
 )
-def test_wrong_usage_of_the_others(
+def test_usage_errors_exit_with_status_2(
     distinv: CommandLine, arguments: tuple[str, ...], text: str
 ) -> None:
     ran = distinv(*arguments)
@@ -98,7 +98,7 @@ def test_wrong_usage_of_the_others(
     assert text in ran.err
 
 
-def test_wrong_usage_is_json_for_who_wants_json(distinv: CommandLine) -> None:
+def test_usage_error_is_printed_as_json_on_request(distinv: CommandLine) -> None:
     ran = distinv("verify", "--json")
     assert ran.status == 2
     assert ran.json["error"]["code"] == "invalid_request"
@@ -106,7 +106,7 @@ def test_wrong_usage_is_json_for_who_wants_json(distinv: CommandLine) -> None:
 
 
 @pytest.mark.parametrize("backend", ["trio", "uvloop"])
-def test_an_event_loop_that_is_not_installed_is_named(
+def test_missing_backend_says_what_to_install(
     backend: str, distinv: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("distinv.cli.options.find_spec", lambda name: None)
@@ -117,7 +117,7 @@ def test_an_event_loop_that_is_not_installed_is_named(
 
 def test_every_command_has_help(distinv: CommandLine) -> None:
     overview = distinv("--help").out
-    commands = re.findall(r"^    ([\w-]+)", overview, re.MULTILINE)
+    commands = re.findall(r"^  (\w[\w-]*)", overview, re.MULTILINE)
     assert {"serve", "status", "ship", "simulate", "demo"} <= set(commands)
     for command in commands:
         ran = distinv(command, "--help")
@@ -126,7 +126,7 @@ def test_every_command_has_help(distinv: CommandLine) -> None:
     assert distinv("--version").out.startswith("distinv ")
 
 
-def test_a_reader_that_goes_away_is_no_error() -> None:
+def test_broken_pipe_prints_no_error() -> None:
     ran = subprocess.run(
         f"{sys.executable} -m distinv plugins --json | true; exit ${{PIPESTATUS[0]}}",
         shell=True,
@@ -139,7 +139,7 @@ def test_a_reader_that_goes_away_is_no_error() -> None:
     assert ran.returncode in (0, 141)
 
 
-def test_the_command_line_starts_without_the_heavy_parts() -> None:
+def test_cli_import_loads_no_heavy_dependencies() -> None:
     program = "import json, sys; import distinv.cli.main; print(json.dumps(sorted(sys.modules)))"
     ran = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True

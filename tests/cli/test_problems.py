@@ -1,4 +1,4 @@
-"""An error is one line that says what to type."""
+"""Error messages and exit statuses of the CLI."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from distinv.cli.problems import describe, exit_status
 from distinv.errors import InvalidLocation, OutcomeUnknown
 
 
-def test_an_unknown_outcome_names_the_command_that_tells() -> None:
+def test_unknown_outcome_message_suggests_distinv_resolve() -> None:
     error = OutcomeUnknown(idempotency_key="order 77")
     problem = describe(error)
     assert problem["idempotency_key"] == "order 77"
@@ -16,7 +16,7 @@ def test_an_unknown_outcome_names_the_command_that_tells() -> None:
     assert exit_status(error) == 3
 
 
-def test_what_only_the_state_could_tell_is_a_refusal() -> None:
-    """To ship from quarantine is not wrong usage: the same command may be right tomorrow."""
+def test_state_dependent_invalid_request_exits_with_status_1() -> None:
+    """Shipping from quarantine is not a usage error, since the command may be valid later."""
     assert exit_status(InvalidLocation("Nothing is sold from 'quarantine'.", seq=7)) == 1
     assert exit_status(InvalidLocation("A location is text.")) == 2

@@ -1,4 +1,4 @@
-"""`distinv reserve` and what follows it: extend, commit, release, fulfill, reservations."""
+"""Tests for `distinv reserve`, `extend`, `commit`, `release`, `fulfill` and `reservations`."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
 
 
 def reserved(shop: CommandLine, *arguments: str) -> str:
-    """The number of a new reservation."""
+    """Create a reservation, and return its id."""
     ran = shop("reserve", *arguments, "--json")
     assert ran.status == 0
     return str(ran.json["id"])
 
 
-def test_units_are_set_aside_made_firm_and_sent(shop: CommandLine) -> None:
+def test_reservation_is_extended_committed_and_fulfilled(shop: CommandLine) -> None:
     stocked(shop, "res-1")
     held = shop("reserve", "res-1=4", "--ttl", "2h", "--reference", "cart-1", "--json").json
     assert (held["state"], held["reference"]) == ("held", "cart-1")
@@ -40,7 +40,7 @@ def test_units_are_set_aside_made_firm_and_sent(shop: CommandLine) -> None:
     assert (sale["kind"], sale["delta"]) == ("fulfill", -4)
 
 
-def test_the_table_has_a_row_for_each_sku(shop: CommandLine) -> None:
+def test_reservation_table_has_a_row_per_sku(shop: CommandLine) -> None:
     stocked(shop, "row-1")
     stocked(shop, "row-2")
     ran = shop("reserve", "row-1=2", "row-2=3", "--reference", "order-2", "--actor", "till-7")
@@ -53,21 +53,23 @@ def test_the_table_has_a_row_for_each_sku(shop: CommandLine) -> None:
     assert all({"order-2", "till-7"} < set(row) for row in rows)
 
 
-def test_a_key_that_was_used_shows_what_became_of_the_reservation(shop: CommandLine) -> None:
+def test_replayed_reserve_shows_the_current_state(shop: CommandLine) -> None:
     stocked(shop, "key-1")
     number = reserved(shop, "key-1=2", "--idempotency-key", "cart-key-1")
     shop("release", number)
-    said, _, _, row = shop("reserve", "key-1=2", "--idempotency-key", "cart-key-1").out.splitlines()
-    assert said.startswith("the key had been used")
+    message, _, _, row = shop(
+        "reserve", "key-1=2", "--idempotency-key", "cart-key-1"
+    ).out.splitlines()
+    assert message.startswith("the idempotency key was already used")
     assert row.split()[:2] == [number, "released"]
 
 
-def test_released_units_are_there_again(shop: CommandLine) -> None:
+def test_release_makes_units_available_again(shop: CommandLine) -> None:
     stocked(shop, "rel-1")
     number = reserved(shop, "rel-1=10")
-    refused = shop("ship", "rel-1=1")
-    assert refused.status == 1
-    assert refused.err == "distinv: 1 of 'rel-1' wanted at 'main', 0 available.\n"
+    rejected = shop("ship", "rel-1=1")
+    assert rejected.status == 1
+    assert rejected.err == "distinv: 1 of 'rel-1' wanted at 'main', 0 available.\n"
     assert "released" in shop("release", number).out
     assert shop("ship", "rel-1=1").status == 0
     closed = shop("commit", number, "--json")
@@ -78,18 +80,19 @@ def test_released_units_are_there_again(shop: CommandLine) -> None:
     )
 
 
-def test_one_that_has_expired_says_what_to_do(shop: CommandLine) -> None:
+def test_expired_reservation_error_gives_advice(shop: CommandLine) -> None:
     stocked(shop, "exp-1")
     number = reserved(shop, "exp-1=10", "--ttl", "0.000001")
     expired = shop("commit", number, "--json")
     assert expired.status == 1
     assert expired.json["error"]["state"] == "expired"
     assert expired.err == (
-        f"distinv: Reservation {number} has expired: its units are back, reserve them anew.\n"
+        f"distinv: Reservation {number} has expired: its units were released, so reserve them "
+        "again.\n"
     )
 
 
-def test_reservations_are_found(shop: CommandLine) -> None:
+def test_reservations_can_be_filtered(shop: CommandLine) -> None:
     stocked(shop, "find-1")
     first = reserved(shop, "find-1=1", "--reference", "web-1")
     second = reserved(shop, "find-1=2", "--reference", "web-2")
@@ -111,17 +114,17 @@ def test_reservations_are_found(shop: CommandLine) -> None:
 @pytest.mark.parametrize(
     ("arguments", "status", "text"),
     [
-        (("reserve", "a=1", "--ttl", "soon"), 2, "'soon' is not a time: give seconds, or such as"),
-        (("reserve", "a=1", "--ttl", "0"), 2, "'0' is not a time"),
+        (("reserve", "a=1", "--ttl", "soon"), 2, "'soon' is not a duration, such as"),
+        (("reserve", "a=1", "--ttl", "0"), 2, "'0' is not a duration"),
         (("reserve", "a=1", "--ttl", "1000d"), 2, "at most 31622400 seconds"),
         (("reserve", "a"), 2, "not SKU=QUANTITY"),
         (("commit",), 2, "required: ID"),
         (("commit", "order-1"), 2, "'order-1' is not a whole number of at least 1"),
-        (("release", "1000000"), 1, "no reservation 1000000: `distinv reservations` lists them."),
+        (("release", "1000000"), 1, "1000000: list reservations with `distinv reservations`."),
         (("reservations", "--state", "lost"), 2, "released, expired, not 'lost'"),
     ],
 )
-def test_mistakes_are_named(
+def test_reservation_commands_report_invalid_arguments(
     shop: CommandLine, arguments: tuple[str, ...], status: int, text: str
 ) -> None:
     ran = shop(*arguments)
@@ -132,5 +135,5 @@ def test_mistakes_are_named(
 @pytest.mark.parametrize(
     ("text", "seconds"), [("90", 90), ("0.5", 0.5), ("90s", 90), ("15m", 900), ("2h", 7_200)]
 )
-def test_a_time_has_a_unit(text: str, seconds: float) -> None:
+def test_duration_accepts_unit_suffixes(text: str, seconds: float) -> None:
     assert duration(text) == seconds

@@ -1,4 +1,4 @@
-"""`distinv serve` as a process: what it says, and how it ends."""
+"""Output and shutdown of `distinv serve`, run as a separate process."""
 
 from __future__ import annotations
 
@@ -60,10 +60,12 @@ def events_until(process: subprocess.Popen[str], event: str) -> list[dict[str, A
     ("number", "backend"),
     [(signal.SIGTERM, "asyncio"), (signal.SIGINT, "trio"), (signal.SIGHUP, "asyncio")],
 )
-def test_a_signal_stops_it_in_order(number: signal.Signals, backend: str, tmp_path: Path) -> None:
+def test_serve_shuts_down_cleanly_on_a_signal(
+    number: signal.Signals, backend: str, tmp_path: Path
+) -> None:
     if number == signal.SIGHUP and signal.getsignal(number) is signal.SIG_IGN:
         pytest.skip("under nohup a server ignores SIGHUP")
-    # It waits for two more servers, so it cannot print "ready" before the signal arrives.
+    # The server waits for two peers, so it cannot print "ready" before the signal arrives.
     with serving(tmp_path, "--json", "--backend", backend, "--expect", "3") as process:
         (listening,) = events_until(process, "listening")
         assert listening["address"][0] == "127.0.0.1"
@@ -80,8 +82,9 @@ def test_a_signal_stops_it_in_order(number: signal.Signals, backend: str, tmp_pa
     assert lines[-1].endswith("node: stopping")
 
 
-def test_nohup_lets_it_outlive_its_terminal(tmp_path: Path) -> None:
-    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # as `nohup` does; it is inherited
+def test_serve_ignores_sighup_under_nohup(tmp_path: Path) -> None:
+    # Like `nohup`, rely on the child inheriting the ignored signal.
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         with serving(tmp_path, "--json") as process:
             events_until(process, "listening")
@@ -94,29 +97,30 @@ def test_nohup_lets_it_outlive_its_terminal(tmp_path: Path) -> None:
     assert process.returncode == 0
 
 
-def test_its_log_tells_how_it_came_to_lead(tmp_path: Path, quick_program: Program) -> None:
+def test_serve_logs_bootstrap_and_election_in_order(tmp_path: Path, quick_program: Program) -> None:
     with serving(tmp_path, "--json", program=quick_program) as process:
         events = events_until(process, "ready")
         process.terminate()
         _, log = process.communicate(timeout=DEADLINE_S)
     assert [each["event"] for each in events] == ["listening", "ready"]
-    told = (
+    reported = (
         "proposing the cluster",
         "bootstrapped cluster",
         "starting an election",
         "serving clients in term 1",
     )
-    places = [log.index(text) for text in told]
+    places = [log.index(text) for text in reported]
     assert places == sorted(places)
 
 
-def test_it_stops_when_its_starter_is_gone(tmp_path: Path) -> None:
+def test_serve_stops_when_stdin_closes(tmp_path: Path) -> None:
     with serving(tmp_path, "--until-stdin-closes", "--log-level", "error") as process:
-        out, log = process.communicate(timeout=DEADLINE_S)  # closes its standard input
+        # This also closes the server's standard input.
+        out, log = process.communicate(timeout=DEADLINE_S)
     assert (process.returncode, out, log) == (0, "", "")
 
 
-def test_what_keeps_it_from_starting_is_one_line(tmp_path: Path) -> None:
+def test_serve_reports_a_startup_error_in_one_line(tmp_path: Path) -> None:
     with serving(tmp_path, "--json") as first:
         events_until(first, "listening")
         with serving(tmp_path, "--json") as second:
@@ -128,7 +132,7 @@ def test_what_keeps_it_from_starting_is_one_line(tmp_path: Path) -> None:
         assert f"is in use by a running server (pid {first.pid})" in log
 
 
-def test_a_failure_while_it_runs_is_status_three(tmp_path: Path) -> None:
+def test_serve_exits_with_status_3_on_a_runtime_failure(tmp_path: Path) -> None:
     program = (
         "import sys; from distinv.cli.main import main\n"
         "from distinv.storage.journal import Journal; from distinv.errors import StorageError\n"
@@ -152,8 +156,10 @@ def test_a_failure_while_it_runs_is_status_three(tmp_path: Path) -> None:
     assert "Traceback" not in ran.stderr
 
 
-def test_a_data_directory_that_is_removed_stops_it(tmp_path: Path, quick_program: Program) -> None:
-    """It went on confirming what no restart would find, and ended with status 0."""
+def test_serve_fails_if_its_data_directory_is_removed(
+    tmp_path: Path, quick_program: Program
+) -> None:
+    """Otherwise the server would acknowledge writes that a restart could not find."""
     with serving(tmp_path, "--json", program=quick_program) as process:
         events_until(process, "ready")
         shutil.rmtree(tmp_path / "node")
@@ -165,9 +171,11 @@ def test_a_data_directory_that_is_removed_stops_it(tmp_path: Path, quick_program
     assert "Traceback" not in log
 
 
-def test_a_log_that_nobody_takes_stops_nothing(tmp_path: Path, quick_program: Program) -> None:
-    """Its next line stopped the event loop, and with it the shop."""
-    short_exit = "from distinv.cli import background; background.PATIENCE_S = 0.2"
+def test_blocked_log_output_does_not_stall_the_server(
+    tmp_path: Path, quick_program: Program
+) -> None:
+    """A blocking write to a full pipe would stop the event loop."""
+    short_exit = "from distinv.cli import background; background.FLUSH_TIMEOUT_S = 0.2"
     program = ("-c", short_exit + quick_program[1])
     with serving(tmp_path, "--json", "--log-level", "debug", program=program) as process:
         assert process.stderr is not None

@@ -1,4 +1,4 @@
-"""What `distinv status` makes of the servers' answers, and how it prints that."""
+"""Aggregation and printing of status replies by `distinv status`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def survivors() -> ClusterStatus:
     return cluster_status(replies, {1: ("10.0.0.1", 4747)})
 
 
-def test_votes_and_the_time_without_a_quorum_are_shown() -> None:
+def test_status_has_votes_and_the_time_without_a_quorum() -> None:
     found = {each.name: each for each in survivors().servers}
     assert {name: each.votes for name, each in found.items()} == {
         "north": True,
@@ -52,7 +52,7 @@ def test_votes_and_the_time_without_a_quorum_are_shown() -> None:
     )
 
 
-def test_the_time_by_which_reservations_expire_is_compared_with_the_leaders_clock() -> None:
+def test_status_compares_cluster_time_with_the_leaders_clock() -> None:
     leader = msgspec.structs.replace(reply(1, "north", "leader", 1), clock_us=1_000, time_us=4_000)
     follower = msgspec.structs.replace(reply(4, "west", "learner", 1), clock_us=9_000)
     assert cluster_status([follower, leader], {}).time_ahead_us == 3_000
@@ -60,9 +60,9 @@ def test_the_time_by_which_reservations_expire_is_compared_with_the_leaders_cloc
     assert cluster_status([reply(1, "north", "leader", 1)], {}).time_ahead_us is None
 
 
-def test_people_read_it_in_a_table(capsys: pytest.CaptureFixture[str]) -> None:
+def test_status_table_format(capsys: pytest.CaptureFixture[str]) -> None:
     found = survivors()
-    assert status.headline(found) == "cluster shop (000000000000004d): nobody leads, term 3"
+    assert status.headline(found) == "cluster shop (000000000000004d): no leader, term 3"
     rows = [status.row(server) for server in found.servers]
     print_table((*status.COLUMNS, "digest"), rows)
     printed = capsys.readouterr().out.splitlines()
@@ -80,7 +80,7 @@ def test_people_read_it_in_a_table(capsys: pytest.CaptureFixture[str]) -> None:
     ]
 
 
-def test_programs_read_all_of_it() -> None:
+def test_status_json_includes_votes_lag_and_quorum() -> None:
     shown = {each["name"]: each for each in plain(survivors())["servers"]}
     assert shown["north"]["votes"] is True
     assert shown["north"]["no_quorum_us"] == 3_200_000
@@ -90,35 +90,35 @@ def test_programs_read_all_of_it() -> None:
 
 @pytest.mark.parametrize("options", [(), ("--json",)])
 @pytest.mark.parametrize(("leader", "exit_status"), [(0, 3), (2, 0)])
-def test_without_a_leader_it_says_so_to_a_health_check(
+def test_status_exits_with_3_without_a_leader(
     leader: int,
     exit_status: int,
     options: tuple[str, ...],
     distinv: CommandLine,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It exited with 0 whatever it found."""
+    """Health checks rely on the exit status."""
     found = cluster_status([reply(1, "north", "follower", leader)], {1: ("10.0.0.1", 4747)})
     monkeypatch.setattr(status, "with_client", lambda options, work: found)
     ran = distinv("status", "--cluster", "shop", *options)
     assert ran.status == exit_status
-    assert "north" in ran.out, "it is told all the same"
+    assert "north" in ran.out, "the status is printed anyway"
 
 
-def test_a_check_succeeds_only_when_the_cluster_serves(shop, distinv, one_server) -> None:
+def test_status_check_succeeds_only_if_the_cluster_is_serving(shop, distinv, one_server) -> None:
     served = shop("status", "--check")
     assert (served.status, served.out[:4]) == (0, "ok: ")
     nobody = (*one_server.client_arguments, "--cluster", "another", "--timeout", "0.2")
     assert distinv("status", "--check", *nobody).status == 3
 
 
-def test_the_keys_of_a_cluster_can_be_printed_as_json(capsys) -> None:
+def test_key_status_can_be_printed_as_json(capsys) -> None:
     print_json({"keys": [KeyStatus("ab", ("north",), (), (), frozenset({2, 1}))]})
     assert '"having": [1, 2]' in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("command", "exit_status"), [(("status", "--check"), 3), (("doctor",), 1)])
-def test_a_leader_that_commits_nothing_fails_the_checks(
+def test_status_check_and_doctor_fail_if_commits_stall(
     command: tuple[str, ...], exit_status: int, shop: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def stalled(client: InventoryClient, *, timeout: float) -> bool:
@@ -131,6 +131,6 @@ def test_a_leader_that_commits_nothing_fails_the_checks(
     assert "commit" in ran.out + ran.err
 
 
-def test_free_disk_space_is_shown(shop: CommandLine) -> None:
+def test_status_shows_free_disk_space(shop: CommandLine) -> None:
     assert "free disk space: " in shop("status").out
     assert shop("status", "--json").json["servers"][0]["disk_free_bytes"] > 0

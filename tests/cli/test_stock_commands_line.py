@@ -1,4 +1,4 @@
-"""Every command about the stock: its JSON, its table, its exit status."""
+"""JSON output, tables and exit statuses of the stock commands."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_items_are_put_shown_listed_and_deleted(shop: CommandLine) -> None:
     assert gone.err == "distinv: There is no item 'i-1'.\n"
 
 
-def test_long_lists_come_in_pages_and_stop_at_the_limit(shop: CommandLine) -> None:
+def test_levels_listing_respects_limit_and_filters(shop: CommandLine) -> None:
     for number in range(5):
         stocked(shop, f"page-{number}")
     limited = shop("levels", "--prefix", "page-", "--limit", "3", "--json").json["levels"]
@@ -54,7 +54,7 @@ def test_long_lists_come_in_pages_and_stop_at_the_limit(shop: CommandLine) -> No
     assert low == []
 
 
-def test_stock_moves_and_is_seen(shop: CommandLine) -> None:
+def test_stock_movements_show_up_in_levels(shop: CommandLine) -> None:
     stocked(shop, "m-1")
     shipped = shop("ship", "m-1=4", "--reference", "536365", "--reason", "sold", "--json")
     assert shipped.status == 0
@@ -76,41 +76,44 @@ def test_stock_moves_and_is_seen(shop: CommandLine) -> None:
     assert len(local) == 2
 
 
-def test_a_refusal_lists_every_shortage(shop: CommandLine) -> None:
+def test_rejected_ship_lists_every_shortage(shop: CommandLine) -> None:
     stocked(shop, "r-1", 1)
     stocked(shop, "r-2", 2)
-    refused = shop("ship", "r-1=5", "r-2=5", "--json")
-    assert refused.status == 1
-    error = refused.json["error"]
+    rejected = shop("ship", "r-1=5", "r-2=5", "--json")
+    assert rejected.status == 1
+    error = rejected.json["error"]
     assert error["code"] == "insufficient_stock"
     assert error["seq"] > 0
     assert error["shortages"] == [
         {"sku": "r-1", "location": "main", "requested": 5, "available": 1},
         {"sku": "r-2", "location": "main", "requested": 5, "available": 2},
     ]
-    assert refused.err.startswith("distinv: ")
-    assert refused.err.count("\n") == 1
+    assert rejected.err.startswith("distinv: ")
+    assert rejected.err.count("\n") == 1
 
 
-def test_the_same_key_takes_effect_once(shop: CommandLine) -> None:
+def test_idempotency_key_takes_effect_once(shop: CommandLine) -> None:
     stocked(shop, "k-1")
     first = shop("ship", "k-1=1", "--idempotency-key", "order-77", "--json").json
     again = shop("ship", "k-1=1", "--idempotency-key", "order-77", "--json").json
     assert again["replayed"] is True
     assert again["seq"] == first["seq"]
-    assert "the key had been used" in shop("ship", "k-1=1", "--idempotency-key", "order-77").out
+    assert (
+        "the idempotency key was already used"
+        in shop("ship", "k-1=1", "--idempotency-key", "order-77").out
+    )
     reused = shop("ship", "k-1=2", "--idempotency-key", "order-77", "--json")
     assert reused.status == 1
     assert reused.json["error"]["original_seq"] == first["seq"]
     assert shop("resolve", "order-77", "--json").json["seq"] == first["seq"]
     assert shop("resolve", "order-78", "--json").json == {"receipt": None}
-    assert shop("resolve", "order-78").out == "it has not been applied\n"
+    assert shop("resolve", "order-78").out == "the command has not been applied\n"
     unknown = shop("resolve", "s0000000000ffffff:1", "--json")
     assert unknown.status == 3
     assert unknown.json["error"]["code"] == "outcome_unknown"
 
 
-def test_what_was_moved_is_moved_back_once(shop: CommandLine) -> None:
+def test_reverse_undoes_a_command_only_once(shop: CommandLine) -> None:
     stocked(shop, "b-1")
     seq = str(shop("ship", "b-1=4", "--json").json["seq"])
     reversed_ = shop("reverse", seq, "--note", "the wrong box", "--json")
@@ -121,7 +124,7 @@ def test_what_was_moved_is_moved_back_once(shop: CommandLine) -> None:
     assert shop("reverse", "1000000").status == 1
 
 
-def test_the_ledger_tells_who_moved_what(shop: CommandLine) -> None:
+def test_ledger_shows_actor_and_movement(shop: CommandLine) -> None:
     stocked(shop, "l-1")
     shop("ship", "l-1=3", "--reference", "inv-1", "--actor", "till-7", "--note", "in a hurry")
     (line,) = shop("ledger", "--reference", "inv-1", "--json").json["ledger"]
@@ -135,7 +138,7 @@ def test_the_ledger_tells_who_moved_what(shop: CommandLine) -> None:
     assert "inv-1" in shop("ledger", "--sku", "l-1").out
 
 
-def test_the_digest_is_the_same_on_all_ways(shop: CommandLine) -> None:
+def test_digest_and_status_report_the_same_digest(shop: CommandLine) -> None:
     stocked(shop, "d-1")
     digest = shop("digest", "--json").json
     assert shop("digest").out == f"{digest['digest']} at seq {digest['seq']}\n"
@@ -144,7 +147,7 @@ def test_the_digest_is_the_same_on_all_ways(shop: CommandLine) -> None:
     assert digest["digest"] in shop("status", "--digest").out
 
 
-def test_nobody_computes_the_digest_of_all_stock_unasked(shop: CommandLine) -> None:
+def test_status_computes_the_inventory_digest_only_on_request(shop: CommandLine) -> None:
     (server,) = shop("status", "--json").json["servers"]
     assert server["digest"] == ""
     assert server["state_digest"][:16] in shop("status").out
@@ -156,14 +159,14 @@ def test_status_names_the_leader(shop: CommandLine) -> None:
     assert status["leader"] == "server-1"
     assert (server["name"], server["role"], server["lag"]) == ("server-1", "leader", 0)
     table = shop("status").out
-    assert "server-1 leads, term " in table
+    assert "leader server-1, term " in table
     assert "127.0.0.1:" in table
 
 
-def test_what_is_done_is_done_whatever_the_output_can_take(
+def test_output_problems_are_not_reported_as_a_rejection(
     one_server: ServerProcesses, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Goods had come in, and exit status 1 said that they were refused."""
+    """Exit status 1 would wrongly suggest that the command had no effect."""
 
     def put(output: TextIO | None, *options: str) -> int:
         monkeypatch.setattr(sys, "stdout", output)
@@ -182,47 +185,49 @@ def test_what_is_done_is_done_whatever_the_output_can_take(
     assert "No space left" in capsys.readouterr().err
 
 
-# --- wrong usage ------------------------------------------------------------------------------
+# --- usage errors -----------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (("ship", "a=1.5"), "'1.5' of a is not a whole number"),
+        (("ship", "a=1.5"), "'1.5' for a is not a whole number"),
         (("ship", "a=" + "9" * 5_000), "is not a whole number"),
         (("ship", "a"), "not SKU=QUANTITY"),
         (("ship", "a=-1"), "-1"),
-        (("items", "show"), "show needs a sku"),
-        (("locations", "put"), "put needs a name"),
+        (("items", "show"), "show requires a SKU"),
+        (("locations", "put"), "put requires a name"),
         (("level", ""), "sku"),
         (("levels", "--limit", "-1"), "at least 0"),
         (("reverse", "x"), "'x' is not a whole number of at least 1"),
         (("ledger", "--since", "yesterday"), "'yesterday' is neither a seq nor a time"),
-        (("status", "--loss", "2"), "is not a number of at least 0, below 1"),
+        (("status", "--loss", "2"), "is not a probability of at least 0 and below 1"),
         (("status", "--timeout", "0"), "a number above 0"),
-        (("status", "--beacon-port", "70000"), "is not a port, 1 to 65535"),
+        (("status", "--beacon-port", "70000"), "is not a port from 1 to 65535"),
         (("status", "--servers", "192.0.2.1"), "on another machine"),
         (("status", "--key", "/nowhere/key"), "cannot read the key file"),
     ],
 )
-def test_wrong_usage_is_named(shop: CommandLine, arguments: Any, text: str) -> None:
+def test_stock_commands_report_invalid_arguments(
+    shop: CommandLine, arguments: Any, text: str
+) -> None:
     ran = shop(*arguments)
     assert ran.status == 2
     assert text in ran.err
     assert "Traceback" not in ran.err
 
 
-def test_an_unknown_sku_is_refused_with_its_place_in_the_order(shop: CommandLine) -> None:
-    refused = shop("receive", "never-seen=1", "--json")
-    assert refused.status == 1
-    assert refused.json["error"]["code"] == "unknown_item"
-    assert refused.json["error"]["seq"] > 0
-    assert refused.err == (
+def test_unknown_sku_is_rejected_with_a_seq(shop: CommandLine) -> None:
+    rejected = shop("receive", "never-seen=1", "--json")
+    assert rejected.status == 1
+    assert rejected.json["error"]["code"] == "unknown_item"
+    assert rejected.json["error"]["seq"] > 0
+    assert rejected.err == (
         "distinv: There is no item 'never-seen': create it with `distinv items put` first.\n"
     )
 
 
-def test_no_server_is_status_three(distinv: CommandLine) -> None:
+def test_unreachable_cluster_exits_with_status_3(distinv: CommandLine) -> None:
     arguments = ("--cluster", "nobody", "--beacon-port", "11999", "--timeout", "0.1", "--json")
     for command in (
         *(("status",), ("level", "a"), ("receive", "a=1"), ("reserve", "a=1")),
@@ -235,7 +240,7 @@ def test_no_server_is_status_three(distinv: CommandLine) -> None:
         assert ran.err == "distinv: No server of the cluster 'nobody' answers.\n"
 
 
-def test_the_cluster_may_come_from_the_environment(
+def test_cluster_name_can_come_from_the_environment(
     distinv: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("DISTINV_CLUSTER", raising=False)
@@ -245,7 +250,7 @@ def test_the_cluster_may_come_from_the_environment(
     assert "'nobody'" in ran.err
 
 
-def test_the_trio_backend_and_loss_serve_as_well(shop: CommandLine) -> None:
+def test_command_works_with_trio_and_packet_loss(shop: CommandLine) -> None:
     ran = shop("items", "put", "t-1", "--backend", "trio", "--loss", "0.2", "--seed", "1", "--json")
     assert ran.status == 0
     assert ran.json["sku"] == "t-1"
@@ -255,12 +260,12 @@ def test_the_trio_backend_and_loss_serve_as_well(shop: CommandLine) -> None:
     ("text", "line"),
     [("a=1", Line("a", 1)), ("a=b=-2", Line("a=b", -2)), ("a=+3", Line("a", 3))],
 )
-def test_a_line_is_split_at_the_last_sign(text: str, line: Line) -> None:
+def test_parse_line_splits_at_the_last_equals_sign(text: str, line: Line) -> None:
     assert parse_line(text) == line
 
 
 @pytest.mark.parametrize("text", ["a=", "a=1.0", "a=1e3", "a=١", "a=1_000", "a= 1"])
-def test_a_quantity_is_a_whole_number(text: str) -> None:
+def test_parse_line_requires_a_whole_number(text: str) -> None:
     with pytest.raises(InvalidQuantity, match="is not a whole number"):
         parse_line(text)
     with pytest.raises(InvalidRequest):
@@ -277,4 +282,4 @@ def test_locations_put_warns_only_when_its_default_reopens(shop: CommandLine) ->
         (["--sellable"], True, False),
     ):
         put = shop("locations", "put", "returns", *flags, "--json")
-        assert (put.json["sellable"], "is on sale now" in put.err) == (sellable, warns)
+        assert (put.json["sellable"], "is now sellable" in put.err) == (sellable, warns)

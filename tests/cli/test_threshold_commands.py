@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from command_line import CommandLine
 
 
-def test_what_is_low_is_listed(shop: CommandLine) -> None:
+def test_low_stock_lists_items_at_their_reorder_point(shop: CommandLine) -> None:
     stocked(shop, "low-1")
     stocked(shop, "low-2")
     assert shop("reorder-point", "low-1=10", "low-2=3").status == 0
@@ -30,13 +30,15 @@ def test_what_is_low_is_listed(shop: CommandLine) -> None:
     [
         ("a", 2, "not SKU=QUANTITY"),
         ("none", 2, "not SKU=QUANTITY"),
-        ("a=soon", 2, "'soon' of a is not a whole number"),
+        ("a=soon", 2, "'soon' for a is not a whole number"),
         ("a=-1", 2, "-1"),
         ("=none", 2, "A sku is text"),
         ("never-seen=none", 1, "There is no item 'never-seen'"),
     ],
 )
-def test_mistakes_are_named(shop: CommandLine, point: str, status: int, text: str) -> None:
+def test_reorder_point_reports_invalid_arguments(
+    shop: CommandLine, point: str, status: int, text: str
+) -> None:
     ran = shop("reorder-point", point)
     assert ran.status == status
     assert text in ran.err

@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 
-def test_it_prints_once_without_a_terminal(shop):
+def test_top_prints_once_without_a_terminal(shop):
     shop("items", "put", "top-a", "--name", "[bold]Kettle")
     shop("items", "put", "top-b")
     shop("receive", "top-a=7")
@@ -19,11 +19,11 @@ def test_it_prints_once_without_a_terminal(shop):
         ("top-a", 7),
     ]
     out = shop("top", "top-").out
-    for text in ("2 articles, 0 low, 1 sold out", "[bold]Kettle", "leader", "+7"):
+    for text in ("2 items, 0 low, 1 sold out", "[bold]Kettle", "leader", "+7"):
         assert text in out
 
 
-def test_it_follows_the_demo_and_gives_the_terminal_back():
+def test_top_updates_live_and_restores_the_terminal():
     distinv = [sys.executable, "-m", "distinv"]
     stay = [*distinv, "demo", "--servers", "1", "--orders", "20", "--stay"]
     ours, theirs = pty.openpty()
@@ -32,7 +32,7 @@ def test_it_follows_the_demo_and_gives_the_terminal_back():
     def read_until(text):
         seen = b""
         while text not in seen:
-            seen += os.read(ours, 65_536)  # raises when the program has ended
+            seen += os.read(ours, 65_536)  # This raises once the program has exited.
 
     with subprocess.Popen(stay, stderr=subprocess.PIPE, text=True, **settings) as demo:
         try:
@@ -40,11 +40,11 @@ def test_it_follows_the_demo_and_gives_the_terminal_back():
             terminal = {"stdout": theirs, "env": os.environ | {"TERM": "xterm"}}
             with subprocess.Popen([*distinv, "top", *where], **terminal, **settings) as top:
                 os.close(theirs)
-                read_until(b"6 articles")
+                read_until(b"6 items")
                 subprocess.run([*distinv, "items", "put", "NEW", *where])
-                read_until(b"7 articles")
+                read_until(b"7 items")
                 top.send_signal(signal.SIGINT)
-                read_until(b"\x1b[?1049l")  # back from the alternate screen
+                read_until(b"\x1b[?1049l")  # This sequence leaves the alternate screen.
         finally:
             demo.send_signal(signal.SIGINT)
             os.close(ours)

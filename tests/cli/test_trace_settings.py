@@ -13,7 +13,7 @@ from distinv.cli.monitoring import exported_traces
 
 
 def exported_names(monkeypatch: pytest.MonkeyPatch, **variables: str) -> list[str]:
-    """The service name of each span that is exported for one command."""
+    """Return the service name of each span that is exported for one command."""
     for name in [name for name in os.environ if name.startswith("OTEL_")]:
         monkeypatch.delenv(name)
     for name, value in variables.items():
@@ -40,7 +40,7 @@ def exported_names(monkeypatch: pytest.MonkeyPatch, **variables: str) -> list[st
         ({"TRACES_SAMPLER": "always_off"}, []),
     ],
 )
-def test_standard_variables_are_respected(
+def test_traces_respect_the_otel_variables(
     monkeypatch: pytest.MonkeyPatch, variables: dict[str, str], names: list[str]
 ) -> None:
     assert exported_names(monkeypatch, **variables) == names
@@ -49,7 +49,7 @@ def test_standard_variables_are_respected(
 @pytest.mark.parametrize(
     ("variable", "value"), [("EXPORTER_OTLP_PROTOCOL", "grpc"), ("TRACES_EXPORTER", "zipkin")]
 )
-def test_unsupported_value_is_reported(
+def test_unsupported_otel_value_logs_a_warning(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, variable: str, value: str
 ) -> None:
     assert exported_names(monkeypatch, **{variable: value}) == ["distinv"]

@@ -1,4 +1,4 @@
-"""`distinv watch`: for people, and for scripts that go on where they were."""
+"""Table and JSON output of `distinv watch`, and resuming from a token."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ from distinv.cli.main import main
 signal.signal(signal.SIGINT, signal.default_int_handler)
 sys.exit(main())
 """
-"""`distinv`, for which Ctrl-C means something also where the tests run in the background."""
+"""Program that runs `distinv` with SIGINT enabled, even if the tests run in the background."""
 
 
 @pytest.fixture
 def watching(one_server: ServerProcesses) -> Iterator[Watching]:
-    """Starts `distinv watch` in processes of their own.
+    """Return a function that starts `distinv watch` in a subprocess.
 
-    One that says nothing is ended after a minute, so that a test fails and does not stand still.
+    Each process is killed after a minute, so that a test fails instead of hanging.
     """
     started: list[subprocess.Popen[str]] = []
     ends: list[Timer] = []
@@ -63,7 +63,7 @@ def now(shop: CommandLine) -> str:
     return str(shop("digest", "--json").json["seq"])
 
 
-def test_a_row_for_each_level_that_changed(shop: CommandLine) -> None:
+def test_watch_prints_a_row_per_changed_level(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "w-1")
     shop("ship", "w-1=4", "--reference", "order-1")
@@ -87,7 +87,7 @@ def test_a_row_for_each_level_that_changed(shop: CommandLine) -> None:
     ]
 
 
-def test_a_column_widens_when_it_has_to(shop: CommandLine) -> None:
+def test_watch_widens_columns_as_needed(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "a-sku-that-is-longer-than-most")
     shop("ship", "a-sku-that-is-longer-than-most=3")
@@ -95,7 +95,7 @@ def test_a_column_widens_when_it_has_to(shop: CommandLine) -> None:
     assert received.index("main") == shipped.index("main")
 
 
-def test_a_script_goes_on_behind_the_last_token(shop: CommandLine) -> None:
+def test_watch_resumes_after_a_token(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "t-2")
     ran = shop("watch", "--after", begin, "--limit", "2", "--json")
@@ -105,42 +105,43 @@ def test_a_script_goes_on_behind_the_last_token(shop: CommandLine) -> None:
     assert shop("watch", "--after", put["token"], "--limit", "1", "--json").json == received
 
 
-def test_only_what_was_asked_for(shop: CommandLine) -> None:
+def test_watch_filters_by_kind_and_prefix(shop: CommandLine) -> None:
     begin = now(shop)
     stocked(shop, "only-1")
     stocked(shop, "only-2")
     shop("ship", "only-1=1", "only-2=2")
     shop("reorder-point", "only-1=1", "only-2=1")
-    shop("receive", "only-1=1", "only-2=1")  # else one that is not told would be waited for
+    # This extra change keeps the watch from hanging if an earlier one is missing.
+    shop("receive", "only-1=1", "only-2=1")
 
-    def told(*arguments: str) -> list[str]:
+    def reported(*arguments: str) -> list[str]:
         ran = shop("watch", "--after", begin, "--json", *arguments)
         return [json.loads(line)["kind"] for line in ran.out.splitlines()]
 
-    assert told("--kind", "ship, receive", "--limit", "3") == ["receive", "receive", "ship"]
+    assert reported("--kind", "ship, receive", "--limit", "3") == ["receive", "receive", "ship"]
     of_one = ["put_item", "receive", "ship", "set_thresholds"]
-    assert told("--prefix", "only-1", "--limit", "4") == of_one
-    assert told("--prefix", "only-2", "--limit", "4") == of_one
+    assert reported("--prefix", "only-1", "--limit", "4") == of_one
+    assert reported("--prefix", "only-2", "--limit", "4") == of_one
 
 
-def test_it_prints_as_things_happen_until_ctrl_c(shop: CommandLine, watching: Watching) -> None:
+def test_watch_prints_live_changes_until_ctrl_c(shop: CommandLine, watching: Watching) -> None:
     stocked(shop, "live-1")
     people, script = watching("--prefix", "live-"), watching("--progress", "--json")
     assert people.stdout is not None
     assert script.stdout is not None
-    assert people.stdout.readline().split()[:3] == ["at", "seq", "kind"]  # it has begun
-    assert json.loads(script.stdout.readline())["kind"] == "progress"  # and so has this one
+    assert people.stdout.readline().split()[:3] == ["at", "seq", "kind"]  # The watch has started.
+    assert json.loads(script.stdout.readline())["kind"] == "progress"  # So has the JSON watch.
     seq = shop("ship", "live-1=1", "--reference", "order-9", "--json").json["seq"]
     assert "order-9" in people.stdout.readline()
-    told = map(json.loads, script.stdout)
-    assert next(each["seq"] for each in told if each["kind"] == "ship") == seq
+    reported = map(json.loads, script.stdout)
+    assert next(each["seq"] for each in reported if each["kind"] == "ship") == seq
     for process in (people, script):
         process.send_signal(signal.SIGINT)
         assert process.communicate()[1] == ""
         assert process.returncode == 130
 
 
-def test_progress_comes_while_nothing_happens(watching: Watching) -> None:
+def test_watch_prints_progress_while_idle(watching: Watching) -> None:
     quiet = watching("--kind", "delete_location", "--progress", "--json", "--timeout", "0.5")
     assert quiet.stdout is not None
     first, second = (json.loads(quiet.stdout.readline()) for _ in range(2))
@@ -148,7 +149,7 @@ def test_progress_comes_while_nothing_happens(watching: Watching) -> None:
     assert first["token"]
 
 
-def test_a_token_of_another_cluster_is_refused(shop: CommandLine) -> None:
+def test_watch_rejects_a_token_from_another_cluster(shop: CommandLine) -> None:
     ran = shop("watch", "--after", "1.1.0", "--json")
     assert ran.status == 1
     error = ran.json["error"]
@@ -160,20 +161,22 @@ def test_a_token_of_another_cluster_is_refused(shop: CommandLine) -> None:
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (("--kind", "sold"), "Unknown kind 'sold': choose of receive, ship"),
+        (("--kind", "sold"), "Unknown kind 'sold'. Choose from receive, ship"),
         (("--after", "yesterday"), "'yesterday' is not a watch token"),
         (("--limit", "-1"), "'-1' is not a whole number of at least 0"),
     ],
 )
-def test_wrong_usage_is_named(shop: CommandLine, arguments: tuple[str, ...], text: str) -> None:
+def test_watch_reports_invalid_arguments(
+    shop: CommandLine, arguments: tuple[str, ...], text: str
+) -> None:
     ran = shop("watch", *arguments)
     assert ran.status == 2
     assert text in ran.err.splitlines()[-1]
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
-def test_it_ends_when_nobody_reads_it_any_more(watching: Watching, backend: str) -> None:
-    """`distinv watch | grep -m 1 MUG` stood still until something else happened."""
+def test_watch_exits_when_its_reader_closes_the_pipe(watching: Watching, backend: str) -> None:
+    """`distinv watch | grep -m 1 MUG` must exit without waiting for another change."""
     process = watching("--backend", backend)
     assert process.stdout is not None
     assert process.stdout.readline().split()[:3] == ["at", "seq", "kind"]
@@ -181,7 +184,7 @@ def test_it_ends_when_nobody_reads_it_any_more(watching: Watching, backend: str)
     assert process.wait() == 128 + signal.SIGPIPE
 
 
-def test_each_order_of_one_execute_has_its_own_row(
+def test_watch_prints_a_row_per_order_of_an_execute(
     shop: CommandLine, one_server: ServerProcesses
 ) -> None:
     stocked(shop, "w-two")

@@ -1,4 +1,4 @@
-"""`distinv web` as a process, asked by a program that knows nothing but its OpenAPI document."""
+"""Options of `distinv web`, and Schemathesis runs against its OpenAPI document."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ examples.enabled = false
 coverage.enabled = false
 stateful.enabled = false
 [checks]
-positive_data_acceptance.enabled = false  # a schema cannot say all that a sku may be
-# 503 is for a seq yet to come, 504 for a command that a busy machine delays beyond the timeout.
+positive_data_acceptance.enabled = false  # A schema cannot express every rule for a SKU.
+# Expect 503 for a future seq, and 504 for a command that a busy machine delays beyond the timeout.
 not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", 503, 504]
 [[operations]]
 include-path = "/watch"
@@ -44,7 +44,7 @@ enabled = false
 
 @pytest.fixture
 def address(quick_program: tuple[str, str]) -> Iterator[str]:
-    """With a cluster of its own: the tester also revokes names, and sends servers away."""
+    """Serve a separate cluster, because Schemathesis revokes names and removes servers."""
     command = [sys.executable, "-m", "distinv", "web", "--bind", "127.0.0.1:0", "--timeout", "1"]
     with (
         start_blocking_portal() as portal,
@@ -63,12 +63,12 @@ def address(quick_program: tuple[str, str]) -> Iterator[str]:
     [("^/(ship|levels)$", 2), pytest.param("", len(OPERATIONS) - 1, marks=pytest.mark.sweep)],
     ids=["two operations", "all operations"],
 )
-def test_it_does_what_its_document_says(
+def test_web_conforms_to_its_openapi_document(
     address: str, paths: str, tested: int, tmp_path: Path
 ) -> None:
     with urlopen(f"{address}/readyz") as answer:
         assert json.load(answer)["status"] == "ok"
-    for keep in ("keep-alive", "close"):  # headers without a body leave, too
+    for keep in ("keep-alive", "close"):  # Headers must be flushed even if no body follows.
         with closing(HTTPConnection(address.removeprefix("http://"), timeout=30)) as connection:
             connection.request("HEAD", "/levels", headers={"Connection": keep})
             with connection.getresponse() as answer:
@@ -89,15 +89,15 @@ def test_it_does_what_its_document_says(
 
 
 @pytest.mark.parametrize(
-    ("bind", "said"),
+    ("bind", "message"),
     [
-        ("8080x", "is no place to listen: give HOST:PORT"),
-        ("127.0.0.1:99999", "is no place to listen: give HOST:PORT"),
+        ("8080x", "invalid listen address '8080x': expected HOST:PORT"),
+        ("127.0.0.1:99999", "invalid listen address '127.0.0.1:99999': expected HOST:PORT"),
         ("192.0.2.1:80", "cannot listen on 192.0.2.1:80"),
     ],
 )
-def test_a_place_that_it_cannot_have(shop: CommandLine, bind: str, said: str) -> None:
-    assert said in shop("web", "--bind", bind).err
+def test_web_reports_an_unusable_bind_address(shop: CommandLine, bind: str, message: str) -> None:
+    assert message in shop("web", "--bind", bind).err
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_a_place_that_it_cannot_have(shop: CommandLine, bind: str, said: str) ->
         ("--credentials-only", True, True, False),
     ],
 )
-def test_a_warning_whenever_anonymous_requests_have_rights(
+def test_web_warns_if_anonymous_requests_have_rights(
     caplog: pytest.LogCaptureFixture,
     words: str,
     needs_credential: bool,
@@ -129,12 +129,14 @@ def test_a_warning_whenever_anonymous_requests_have_rights(
         ("--allow-host https://shop.example", "127.0.0.1"),
     ],
 )
-def test_invalid_access_options_are_refused(words: str, address: str) -> None:
+def test_web_rejects_invalid_access_options(words: str, address: str) -> None:
     with pytest.raises(ConfigError, match=words.split()[0]):
         web._access(make_parser().parse_args(f"web --cluster a {words}".split()), address)
 
 
-def test_it_says_what_to_install(shop: CommandLine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_web_reports_missing_packages_and_unsupported_backends(
+    shop: CommandLine, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setitem(sys.modules, "uvicorn", None)
     assert "pip install 'distinv[web]'" in shop("web").err
-    assert "leave --backend out" in shop("web", "--backend", "trio").err
+    assert "omit --backend" in shop("web", "--backend", "trio").err

@@ -1,4 +1,4 @@
-"""`distinv backup`, `restore`, `recover`: what they print, and what they refuse in one line."""
+"""Output and errors of `distinv backup`, `restore` and `recover`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DEADLINE_S = 60.0
 
 @frozen
 class Stopped:
-    """What a server with a little stock has left on its disk."""
+    """The data directory of a stopped server that has some stock."""
 
     data_dir: Path
     cluster: str
@@ -47,28 +47,28 @@ def served(tmp_path_factory: pytest.TempPathFactory, quick_program: tuple[str, s
 
 @pytest.fixture
 def node(served: Stopped, tmp_path: Path) -> Stopped:
-    """A copy of it that a test may spoil."""
+    """A copy of the data directory that a test may modify."""
     shutil.copytree(served.data_dir, tmp_path / "node")
     return Stopped(tmp_path / "node", served.cluster, served.digest)
 
 
-def refusal(ran: Ran) -> str:
-    """The one line on standard error; with --json the same is in the object printed last."""
+def error_message(ran: Ran) -> str:
+    """Return the one-line error message, checking that any JSON output has the same one."""
     assert ran.status == 2
     assert ran.err.startswith("distinv: ")
     assert ran.err.count("\n") == 1
-    said = ran.err.removeprefix("distinv: ").rstrip("\n")
+    message = ran.err.removeprefix("distinv: ").rstrip("\n")
     if ran.out:
-        assert ran.json["error"]["message"] == said
-    return said
+        assert ran.json["error"]["message"] == message
+    return message
 
 
-def test_a_backup_is_made_and_restored(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
+def test_backup_and_restore_round_trip(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
     backup, data = tmp_path / "monday.sqlite3", ("--data", str(node.data_dir))
     made = distinv("backup", str(backup), *data)
     assert made.status == 0
     assert made.err == ""
-    assert made.out.startswith(f"backed up the cluster '{node.cluster}' up to seq 2 of 20")
+    assert made.out.startswith(f"backed up cluster '{node.cluster}' up to seq 2 (20")
     assert made.out.endswith(f", digest {node.digest}: {backup}\n")
     target = tmp_path / "new"
     restored = distinv("restore", str(backup), "--data", str(target), "--json")
@@ -81,117 +81,123 @@ def test_a_backup_is_made_and_restored(node: Stopped, distinv: CommandLine, tmp_
     }
     assert datetime.fromisoformat(restored.json["time"]).tzinfo is not None
     assert distinv("restore", str(backup), "--data", str(tmp_path / "second")).out.startswith(
-        f"restored the cluster '{node.cluster}' up to seq 2"
+        f"restored cluster '{node.cluster}' up to seq 2"
     )
     assert sorted(path.name for path in tmp_path.iterdir()) == [
         "monday.sqlite3",
         "new",
         "node",
         "second",
-    ], "nothing is left beside them"
+    ], "no temporary files are left"
 
 
-def test_a_running_server_may_be_backed_up_but_not_recovered(
+def test_running_server_can_be_backed_up_but_not_recovered(
     one_server: ServerProcesses, distinv: CommandLine, tmp_path: Path
 ) -> None:
     (server,) = one_server.servers
     data = ("--data", str(server.data_dir))
     made, end = distinv("backup", str(tmp_path / "b"), *data), time.monotonic() + DEADLINE_S
     while made.status != 0 and time.monotonic() < end:
-        assert "try again in a moment" in refusal(made), "it has written nothing yet"
+        assert "try again in a moment" in error_message(made), "it has written nothing yet"
         made = distinv("backup", str(tmp_path / "b"), *data)
-    assert made.out.startswith("backed up the cluster 'cli-")
-    said = refusal(distinv("recover", *data, "--force", one_server.cluster, "--json"))
-    assert "is in use by a running server (pid " in said
-    assert "Stop it first" in said
+    assert made.out.startswith("backed up cluster 'cli-")
+    message = error_message(distinv("recover", *data, "--force", one_server.cluster, "--json"))
+    assert "is in use by a running server (pid " in message
+    assert "Stop it first" in message
     assert server.running
 
 
-def test_what_cannot_be_backed_up(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
+def test_backup_rejects_bad_paths(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
     (tmp_path / "there").write_text("something else")
     data = ("--data", str(node.data_dir), "--json")
     there, nowhere = str(tmp_path / "there"), str(tmp_path / "none" / "b")
-    assert refusal(distinv("backup", there, *data)).endswith(
+    assert error_message(distinv("backup", there, *data)).endswith(
         "there already exists; choose another file name"
     )
-    assert "none does not exist; create it" in refusal(distinv("backup", nowhere, *data))
+    assert "none does not exist; create it" in error_message(distinv("backup", nowhere, *data))
     assert (tmp_path / "there").read_text() == "something else"
     for wrong in (tmp_path / "no-such", tmp_path):
         ran = distinv("backup", str(tmp_path / "b"), "--data", str(wrong), "--json")
-        assert "is not a server's data directory: it contains no store.sqlite3" in refusal(ran)
+        assert "is not a server's data directory: it contains no store.sqlite3" in error_message(
+            ran
+        )
 
 
-def test_what_cannot_be_restored(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
+def test_restore_rejects_bad_files_and_directories(
+    node: Stopped, distinv: CommandLine, tmp_path: Path
+) -> None:
     junk, target = tmp_path / "junk", tmp_path / "new"
     junk.write_text("no store at all")
     ran = distinv("restore", str(junk), "--data", str(target), "--json")
-    assert "file is not a database. It is damaged or is not a distinv store" in refusal(ran)
+    assert "file is not a database. It is damaged or is not a distinv store" in error_message(ran)
     ran = distinv("restore", str(tmp_path / "none"), "--data", str(target))
-    assert "does not exist" in refusal(ran)
+    assert "does not exist" in error_message(ran)
     backup = tmp_path / "b"
     assert distinv("backup", str(backup), "--data", str(node.data_dir)).status == 0
     ran = distinv("restore", str(backup), "--data", str(node.data_dir), "--json")
-    assert "already exists and is not empty; choose another directory" in refusal(ran)
+    assert "already exists and is not empty; choose another directory" in error_message(ran)
     assert not target.exists()
 
 
-def test_recovery_says_what_may_be_lost_before_it_does_anything(
+def test_recover_without_force_warns_and_changes_nothing(
     node: Stopped, distinv: CommandLine, tmp_path: Path
 ) -> None:
     data = ("--data", str(node.data_dir))
-    said = refusal(distinv("recover", *data, "--json"))
-    assert "Do this only when a majority of the servers is lost for good" in said
-    assert re.search(r"its log ends at 1\.[0-9a-f]{16}\.\d+ \(term, leader, entry\)", said)
-    assert "its store has come to seq 2. " in said
-    assert "what was acknowledged and is not in that log is lost" in said
-    assert said.endswith(f"To go on: distinv recover --data {node.data_dir} --force {node.cluster}")
-    said = refusal(distinv("recover", *data, "--force", "shop"))
-    assert said.endswith(
-        f"belongs to the cluster '{node.cluster}', not to 'shop': give that name with --force"
+    message = error_message(distinv("recover", *data, "--json"))
+    assert "Recover only if a majority of the servers is permanently lost" in message
+    assert re.search(r"its log ends at 1\.[0-9a-f]{16}\.\d+ \(term, leader, entry\)", message)
+    assert "its store is at seq 2. " in message
+    assert "Acknowledged commands that are missing from its log will be lost" in message
+    assert message.endswith(f"run: distinv recover --data {node.data_dir} --force {node.cluster}")
+    message = error_message(distinv("recover", *data, "--force", "shop"))
+    assert message.endswith(
+        f"belongs to cluster '{node.cluster}', not 'shop'; --force must match the cluster name"
     )
     assert [path.name for path in tmp_path.iterdir()] == ["node"]
 
 
-def test_a_recovery_by_name(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
+def test_recover_with_force_keeps_the_old_directory(
+    node: Stopped, distinv: CommandLine, tmp_path: Path
+) -> None:
     force = ("--data", str(node.data_dir), "--force", node.cluster)
     done = distinv("recover", *force)
     assert done.status == 0
     assert done.err == ""
-    assert done.out.startswith(f"recovered the cluster '{node.cluster}' up to seq 2")
+    assert done.out.startswith(f"recovered cluster '{node.cluster}' up to seq 2")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["node", "node.before-recovery"]
-    said = refusal(distinv("recover", *force, "--json"))
-    assert "node.before-recovery already exists" in said
-    assert "has been recovered before. To recover it again, move" in said
+    message = error_message(distinv("recover", *force, "--json"))
+    assert "node.before-recovery already exists" in message
+    assert "has been recovered before. To recover it again, move" in message
     shutil.rmtree(tmp_path / "node.before-recovery")
     assert distinv("recover", *force, "--json").json["digest"] == node.digest
 
 
 @pytest.mark.parametrize("force", [(), ("--force", "shop")])
-def test_nothing_is_there_to_recover(
+def test_recover_rejects_a_missing_directory(
     force: tuple[str, ...], distinv: CommandLine, tmp_path: Path
 ) -> None:
     ran = distinv("recover", "--data", str(tmp_path / "none"), *force, "--json")
-    assert "is not a server's data directory: it contains no store.sqlite3" in refusal(ran)
+    assert "is not a server's data directory: it contains no store.sqlite3" in error_message(ran)
 
 
-def test_a_link_that_leads_in_a_circle_is_told(
+def test_recover_and_restore_report_a_symlink_loop(
     node: Stopped, distinv: CommandLine, tmp_path: Path
 ) -> None:
     (tmp_path / "circle").symlink_to("circle")
     where = ("--data", str(tmp_path / "circle"))
     for command in (("recover", *where), ("restore", str(node.data_dir / "store.sqlite3"), *where)):
-        assert "is a symbolic link loop" in refusal(distinv(*command, "--json"))
+        assert "is a symbolic link loop" in error_message(distinv(*command, "--json"))
 
 
 @pytest.mark.parametrize("command", ["backup", "restore", "recover"])
-def test_what_has_to_be_given(command: str, distinv: CommandLine) -> None:
+def test_backup_commands_list_their_required_arguments(command: str, distinv: CommandLine) -> None:
     ran = distinv(command)
     assert ran.status == 2
     assert "required: " in ran.err
     assert "--data" in ran.err
 
 
-def test_the_directory_one_is_in_can_be_named(
+def test_data_option_accepts_the_current_directory(
     node: Stopped, distinv: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(node.data_dir)

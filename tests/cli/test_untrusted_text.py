@@ -1,4 +1,4 @@
-"""Names are anybody's text, and a terminal obeys some of it: it is shown, and does nothing."""
+"""Untrusted names are displayed without letting them control the terminal."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from distinv.cli import main as command
 from distinv.cli.output import LogFormatter, print_table
 
 MARKUP, EMOJI, ESCAPE = "aisle[/3]", "rack:key:1", "red \x1b[31m\x9b31m\u202e"
-"""What `rich` takes for markup and for an emoji; what moves the cursor, colours, turns around."""
+"""Names that contain `rich` markup, an emoji code, and terminal control characters."""
 NAMES = (MARKUP, EMOJI, ESCAPE)
 HOLE = "\N{REPLACEMENT CHARACTER}"
 SHOWN = {MARKUP: MARKUP, EMOJI: EMOJI, ESCAPE: f"red {HOLE}[31m{HOLE}31m{HOLE}"}
 
 STYLE = re.compile(r"\x1b\[[0-9;]*m")
-"""What `rich` itself sends to make a heading bold."""
+"""Style sequences that `rich` itself emits, for example for bold headings."""
 
 
 @pytest.fixture(params=["terminal", "terminal without rich", "file"])
 def output(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
-    """Where it is printed to."""
+    """Simulate each kind of output device."""
     kind = str(request.param)
     monkeypatch.setenv("COLUMNS", "300")
     if kind != "file":
@@ -43,7 +43,7 @@ def check(ran: Ran, name: str, status: int = 0) -> None:
     printed = STYLE.sub("", ran.out + ran.err)
     assert ran.status == status, printed
     assert SHOWN[name] in printed or repr(name)[1:-1] in printed
-    assert printed.replace("\n", "").isprintable(), "something reached the terminal raw"
+    assert printed.replace("\n", "").isprintable(), "a control character reached the terminal"
 
 
 TABLES = {
@@ -61,9 +61,9 @@ TABLES = {
     "ledger": ("ledger", "--reference", "{}"),
     "watch": ("watch", "--after", "0", "--limit", "1", "--prefix", "{}"),
 }
-"""With a name in each place where one may be given."""
+"""Commands that print tables, with `{}` wherever a name can be given."""
 BY_NUMBER = {"extend", "commit", "release", "fulfill", "reverse", "count", "resolve"}
-"""They print the same receipts and tables for what a number or key names."""
+"""Commands that take an id or a key, and print the same receipts and tables."""
 NO_NAMES = {
     "reorder-point",
     "digest",
@@ -79,7 +79,7 @@ NO_NAMES = {
     "whoami",
     "revoke",
 }
-"""They print no more than lines."""
+"""Commands that print only plain lines."""
 OF_SERVERS = {
     "serve",
     "status",
@@ -92,25 +92,25 @@ OF_SERVERS = {
     "completion",
     "web",
 }
-"""A server's name is printable, or the server does not start."""
+"""Commands that print server names, which must be printable for a server to start."""
 OF_TESTS = {"simulate", "torture", "demo"}
 
 
-def test_every_command_is_thought_of(distinv: CommandLine) -> None:
-    commands = re.findall(r"^    ([\w-]+)", distinv("--help").out, re.MULTILINE)
+def test_every_command_is_classified_for_sanitizing(distinv: CommandLine) -> None:
+    commands = re.findall(r"^  (\w[\w-]*)", distinv("--help").out, re.MULTILINE)
     known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top"}
-    assert known == {*commands} - {"COMMAND"}
+    assert known == set(commands)
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_names_are_shown_and_do_nothing(name: str, shop: CommandLine, output: str) -> None:
-    """A stocktake at `aisle[/3]` ended in a traceback, `rack:key:1` was shown with an emoji."""
+def test_tables_sanitize_untrusted_names(name: str, shop: CommandLine, output: str) -> None:
+    """For example, `aisle[/3]` must not be parsed as markup, nor `rack:key:1` as an emoji."""
     for action in (("locations", "put"), ("items", "put")):
         check(shop(*action, name), name)
     assert shop("reorder-point", f"{name}=100").status == 0
     for arguments in TABLES.values():
         check(shop(*(part.format(name) for part in arguments)), name)
-    if output == "file":  # on a terminal it draws the same until Ctrl-C
+    if output == "file":  # On a terminal, `top` would keep drawing until Ctrl-C.
         check(shop("top", name), name)
     opened = shop("count", "open", "--location", name, "--json").json["id"]
     for step in (("record", str(opened), f"{name}=7"), ("show", str(opened)), ("list",)):
@@ -119,20 +119,20 @@ def test_names_are_shown_and_do_nothing(name: str, shop: CommandLine, output: st
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_errors_show_names_and_do_what_they_say_neither(name: str, shop: CommandLine) -> None:
+def test_error_messages_sanitize_untrusted_names(name: str, shop: CommandLine) -> None:
     check(shop("level", f"no {name}"), name, status=1)
     check(shop("ship", f"{name}=x"), name, status=2)
     check(shop("digest", name), name, status=2)
 
 
-def test_json_has_the_names_and_no_more(shop: CommandLine) -> None:
+def test_json_output_escapes_names_without_changing_them(shop: CommandLine) -> None:
     shop("items", "put", f"json {ESCAPE}")
     ran = shop("items", "show", f"json {ESCAPE}", "--json")
     assert ran.out.rstrip("\n").isprintable()
     assert ran.json["sku"] == f"json {ESCAPE}"
 
 
-def test_a_log_at_a_terminal_obeys_nobody() -> None:
+def test_log_formatter_sanitizes_control_characters() -> None:
     try:
         raise ValueError(ESCAPE)
     except ValueError:
@@ -144,8 +144,8 @@ def test_a_log_at_a_terminal_obeys_nobody() -> None:
     assert rest[-1] == f"ValueError: {SHOWN[ESCAPE]}"
 
 
-def test_only_one_file_prints() -> None:
-    """What does not pass `output.py` may be obeyed by a terminal."""
+def test_only_the_output_module_prints() -> None:
+    """Text that bypasses `output.py` could control the terminal."""
     folder = Path(command.__file__).parent
     printing = {
         path.name
@@ -156,7 +156,7 @@ def test_only_one_file_prints() -> None:
     assert printing == {"output.py"}
 
 
-# --- widths and letters -----------------------------------------------------------------------
+# --- widths and encodings ---------------------------------------------------------------------
 
 ASCII = [
     {"PYTHONIOENCODING": "ascii"},
@@ -165,12 +165,12 @@ ASCII = [
 
 
 @pytest.mark.parametrize("environment", ASCII)
-def test_a_terminal_without_our_letters_gets_them_escaped(environment: dict[str, str]) -> None:
-    """With LC_ALL=C every table with an umlaut ended in a UnicodeEncodeError."""
+def test_output_escapes_unencodable_characters(environment: dict[str, str]) -> None:
+    """With LC_ALL=C, a table with an umlaut must not raise UnicodeEncodeError."""
     program = """if True:
         import sys
         from distinv.cli import main, output
-        main._print_whatever_comes()
+        main._make_stdout_lenient()
         row = ("a", "f\\u00fcr 2 \\u20ac")
         for sys.stdout.isatty in (lambda: True), (lambda: False):
             output.print_table(("sku", "name"), [row], title="Gr\\u00f6\\u00dfe")
@@ -192,7 +192,7 @@ def test_a_terminal_without_our_letters_gets_them_escaped(environment: dict[str,
 STATUS = ("name", "role", "vote", "seq", "index", "lag", "quorum", "address", "state_digest")
 
 
-def test_a_status_fits_a_usual_terminal(
+def test_status_table_fits_80_columns(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
@@ -204,10 +204,10 @@ def test_a_status_fits_a_usual_terminal(
     assert lines[1].split() == [str(value) for value in row if value != ""]
 
 
-def test_a_narrow_terminal_breaks_no_word(
+def test_narrow_table_does_not_break_words(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Addresses stood there in three pieces, which nobody can copy."""
+    """An address that is split across lines cannot be copied."""
     monkeypatch.setenv("COLUMNS", "60")
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     address, note = "192.168.100.201:4747", "a note of some words that is broken into lines"

@@ -1,0 +1,56 @@
+"""Formatting of `--help`: default values, and commands grouped by task."""
+
+from __future__ import annotations
+
+import argparse
+import textwrap
+from collections.abc import Mapping, Sequence
+
+from distinv.cli.options import Commands
+
+_DEFAULT = " (default: "
+
+
+def help_with_default(action: argparse.Action) -> str:
+    """Return the help of an argument, followed by its default value if it has one.
+
+    Help that already has a "(default: …)" is returned unchanged. Write the default that way if it
+    is computed later or comes from the environment, whose values must never be printed.
+    """
+    text, default = action.help or "", action.default
+    if _DEFAULT in text or action.nargs == 0 or default in (None, "", [], argparse.SUPPRESS):
+        return text
+    value = f"{default:g}" if isinstance(default, float) else str(default)
+    return f"{text}{_DEFAULT}{value})"
+
+
+def describe_default(parser: argparse.ArgumentParser, option: str, default: str) -> None:
+    """Replace the default shown for a shared option, in one command's help."""
+    action = parser._option_string_actions[option]
+    action.help = f"{(action.help or '').partition(_DEFAULT)[0]}{_DEFAULT}{default})"
+
+
+class HelpFormatter(argparse.HelpFormatter):
+    """Formatter that shows defaults, and never breaks a line inside `--an-option`."""
+
+    def _get_help_string(self, action: argparse.Action) -> str:
+        return help_with_default(action).replace("%", "%%")
+
+    def _split_lines(self, text: str, width: int) -> list[str]:
+        return textwrap.wrap(text, width, break_on_hyphens=False, break_long_words=False)
+
+    def _fill_text(self, text: str, width: int, indent: str) -> str:
+        return "\n".join([indent + line for line in self._split_lines(text, width - len(indent))])
+
+
+def group_commands(
+    parser: argparse.ArgumentParser, commands: Commands, groups: Mapping[str, Sequence[str]]
+) -> None:
+    """List the commands under the headings of `groups`, which argparse has no API for.
+
+    Only the help changes: parsing and shell completion still use `commands`.
+    """
+    summaries = {each.dest: each for each in commands._choices_actions}
+    parser._positionals._group_actions.remove(commands)
+    for title, names in groups.items():
+        parser.add_argument_group(title)._group_actions += [summaries[name] for name in names]

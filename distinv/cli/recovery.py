@@ -1,0 +1,180 @@
+"""`distinv backup`, `restore` and `recover`: backups and disaster recovery."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from distinv.cli.options import Commands, add_json, run_on
+from distinv.cli.output import say, show_lines
+from distinv.errors import ConfigError
+
+if TYPE_CHECKING:
+    from distinv.runtime.restore import BackupInfo
+
+_WARNING = (
+    "Recover only if a majority of the servers is permanently lost. Cluster {name} will "
+    "continue with this server alone, using the data in {data}: its log ends at {end} (term, "
+    "leader, entry), and its store is at seq {seq}. If several servers survive, choose the one "
+    "whose log ends highest, comparing the parts in that order. Acknowledged commands that are "
+    "missing from its log will be lost. Never restart the other servers with their old data; "
+    "give each an empty directory and it will rejoin. To proceed, run: distinv recover --data "
+    "{data} --force {name}"
+)
+
+_LOG_WARNING = (
+    "This creates a new shared log from {data}, whose log ends at entry {index}. Stop all "
+    "servers, and choose the one whose log ends highest. Acknowledged commands that are missing "
+    "from its log will be lost. Afterwards, start all servers with the new URL and empty "
+    "directories, and restart the clients. To proceed, add --force {name}"
+)
+
+
+def add_to(commands: Commands) -> None:
+    backup = _add(
+        commands,
+        "backup",
+        "back up a server's store to a file",
+        "Copy the store of a running or stopped server to FILE. Run this on the server's "
+        "machine. The file is a backup of the whole cluster, with every command that this "
+        "server has applied.",
+        data="the server's data directory",
+        run=_back_up,
+    )
+    restore = _add(
+        commands,
+        "restore",
+        "create a new cluster from a backup",
+        "Restore a backup into DIR, as the first server of a new cluster with the same name. "
+        "Start that server with `distinv serve`; further servers join with empty directories. "
+        "With --log, create a new shared log instead, and start all servers with empty "
+        "directories. FILE can also be the database of an InventoryStore.",
+        data="data directory to create; it must be empty if it exists",
+        run=_restore,
+    )
+    backup.add_argument("file", metavar="FILE", type=_path, help="backup file to create")
+    restore.add_argument("file", metavar="FILE", type=_path, help="backup file to restore")
+    restore.add_argument(
+        "--log", metavar="URL", help="restore to a new shared log instead of --data"
+    )
+    restore.add_argument(
+        "--cluster",
+        metavar="NAME",
+        help="name of the new cluster (default: the name in the backup)",
+    )
+    restore.add_argument(
+        "--keep-numbers",
+        action="store_true",
+        help="continue seqs and ids without a gap; safe only if nothing happened after the backup",
+    )
+    recover = _add(
+        commands,
+        "recover",
+        "restart from one server after losing the majority",
+        "Turn a stopped server into the first server of a new cluster, keeping all its data. "
+        "Commands that only the lost servers held are lost. Without --force, this explains the "
+        "risk and changes nothing.",
+        data="the server's data directory",
+        run=_recover,
+    )
+    recover.add_argument(
+        "--log", metavar="URL", help="create a new shared log at this URL from the data"
+    )
+    recover.add_argument(
+        "--force", metavar="NAME", help="the cluster name, to confirm that data may be lost"
+    )
+
+
+def _add(
+    commands: Commands,
+    name: str,
+    text: str,
+    description: str,
+    *,
+    data: str,
+    run: Callable[[argparse.Namespace], int],
+) -> argparse.ArgumentParser:
+    parser = commands.add_parser(name, help=text, description=description)
+    parser.add_argument(
+        "--data", metavar="DIR", type=_path, required=run is not _restore, help=data
+    )
+    add_json(parser)
+    parser.set_defaults(run=run)
+    return parser
+
+
+def _path(text: str) -> Path:
+    try:
+        text.encode()
+    except UnicodeError:
+        raise argparse.ArgumentTypeError("the path is not valid UTF-8") from None
+    return Path(text)
+
+
+def _back_up(options: argparse.Namespace) -> int:
+    from distinv.runtime.backup import back_up
+
+    return _report(options, back_up(options.data, options.file), "backed up")
+
+
+def _restore(options: argparse.Namespace) -> int:
+    from distinv.runtime.backup import restore
+    from distinv.runtime.new_log import restore_to_log
+
+    if (options.data is None) == (options.log is None):
+        raise ConfigError("exactly one of --data DIR and --log URL is required")
+    how = {"cluster_name": options.cluster, "keep_numbers": options.keep_numbers}
+    if options.log is None:
+        return _report(options, restore(options.file, options.data, **how), "restored")
+    found = run_on("asyncio", lambda: restore_to_log(options.file, options.log, **how))
+    return _report(options, found, "created a shared log for")
+
+
+def _recover(options: argparse.Namespace) -> int:
+    from distinv.runtime.new_log import recover_to_log
+    from distinv.runtime.recovery import inspect, recover
+
+    found = inspect(options.data)
+    if options.force is None:
+        raise ConfigError(
+            (_WARNING if options.log is None else _LOG_WARNING).format(
+                index=found.position.index,
+                name=found.cluster_name,
+                data=options.data,
+                end=f"{found.position.ballot}.{found.position.index}",
+                seq=found.seq,
+            )
+        )
+    if options.force != found.cluster_name:
+        raise ConfigError(
+            f"{options.data} belongs to cluster {found.cluster_name!r}, not {options.force!r}; "
+            "--force must match the cluster name"
+        )
+    if options.log is not None:
+        found = run_on("asyncio", lambda: recover_to_log(options.data, options.log))
+        return _report(options, found, "created a shared log for")
+    return _report(options, recover(options.data), "recovered")
+
+
+def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
+    from distinv.model import datetime_of
+
+    found_at = datetime_of(found.time_us)
+    if found.warning:
+        say(f"distinv: warning: {found.warning}", to=sys.stderr)
+    value = {
+        "cluster": found.cluster_name,
+        "seq": found.seq,
+        "time": found_at,
+        "digest": found.digest,
+        "path": str(found.path),
+    }
+    return show_lines(
+        options,
+        value | ({"warning": found.warning} if found.warning else {}),
+        f"{done} cluster {found.cluster_name!r} up to seq {found.seq} "
+        f"({found_at.astimezone():%Y-%m-%d %H:%M:%S}), digest {found.digest}: {found.path}",
+    )
