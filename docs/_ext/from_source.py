@@ -105,7 +105,7 @@ def settings_table(class_name: str, reasons: dict[str, str]) -> str:
     `reasons` describes the settings that lack a docstring. Raises ValueError unless every setting
     has exactly one description.
     """
-    rows = ["| value | default | why |", "|---|---|---|"]
+    rows = ["| Setting | Default | Description |", "|---|---|---|"]
     found = settings(class_name)
     unknown = reasons.keys() - {setting.name for setting in found}
     if unknown:
