@@ -14,7 +14,7 @@ _NAMED = re.compile(r"(?:`|:: |from |import )(distinv(?:\.\w+)+)\b(?!\.\w)")
 
 def names() -> list[str]:
     found = {name for page in PAGES for name in _NAMED.findall(page.read_text("utf-8"))}
-    return sorted(found)
+    return sorted(found - {"distinv.keys"})  # This is a logger, not a module.
 
 
 def test_the_reference_names_many() -> None:
