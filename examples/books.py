@@ -1,11 +1,12 @@
-"""The books of a run, kept in plain Python: what was asked, what was answered, what must be.
+"""Records every order of a run and checks the results against a reference model.
 
-The rule is simple, and knows nothing of distinv: replay all answers in the order of their seq on
-a dictionary. Every sale that was accepted must have been possible there, every one refused
-impossible, and every figure in an answer equal to the dictionary's. At the end the servers must
-have the dictionary's digest, and the ledger each accepted order once, under the seq that its
-till was told, with exactly its lines. What came from a file has told no till its seq: there the
-ledger must have each line once, and says where.
+The model is a plain dictionary, independent of distinv, on which all results are replayed in seq
+order. Every accepted sale must have been possible in the model, every rejected sale impossible, and
+every quantity in a response must match the model.
+
+At the end, every server must have the model's digest. The ledger must contain each accepted order
+exactly once, with exactly its lines, at the seq returned to its till. Imports return no seq per
+line, so for them the ledger must contain each line exactly once and supplies the seq.
 """
 
 from __future__ import annotations
@@ -29,33 +30,33 @@ from distinv.model import Receipt, Reservation
 from distinv.testing.processes import ServerProcesses, ServerStatus
 
 OPENING = "opening"
-"""The reference of the opening stock."""
+"""Reference under which the opening stock is received."""
 PAGE_ROWS = 1_000
-NOTHING: Mapping[str, Mapping[str, int]] = {}
+NO_IMPORTS: Mapping[str, Mapping[str, int]] = {}
 
 
 @frozen
-class Answer:
-    """How one order ended, as its till heard it."""
+class OrderResult:
+    """The result of one order, as seen by its till."""
 
     seq: int
     reference: str
     settled: Settled
     began: float = 0.0
-    """This and the next: by the event loop's clock."""
+    """Start time on the event loop's clock, which `ended` also uses."""
     ended: float = 0.0
 
 
 @define
-class Shelf:
-    """The stock as a plain dictionary: units on hand, and those of them that are reserved."""
+class StockModel:
+    """The reference model: units on hand and reserved units, by SKU."""
 
     on_hand: dict[str, int]
     reserved: Counter[str] = field(factory=Counter)
 
-    def lacks(self, movement: Movement) -> dict[str, int]:
-        """What is available of each sku of which it needs more; nothing if it is possible."""
-        needs = Counter(movement.set_aside())
+    def shortages_for(self, movement: Movement) -> dict[str, int]:
+        """Return the available units of each SKU that is short; empty if there is enough stock."""
+        needs = Counter(movement.reserved_change())
         needs.subtract(movement.effect())
         available = {sku: self.on_hand.get(sku, 0) - self.reserved[sku] for sku in needs}
         return {sku: available[sku] for sku, units in needs.items() if units > available[sku]}
@@ -63,18 +64,18 @@ class Shelf:
     def apply(self, movement: Movement) -> None:
         for sku, delta in movement.effect().items():
             self.on_hand[sku] = self.on_hand.get(sku, 0) + delta
-        self.reserved.update(movement.set_aside())
+        self.reserved.update(movement.reserved_change())
 
 
 def digest_of(stock: Mapping[str, int]) -> str:
-    """The inventory digest, as its definition says."""
+    """Compute the inventory digest from its documented definition."""
     rows = sorted([sku, on_hand] for sku, on_hand in stock.items() if on_hand)
     return hashlib.sha256(json.dumps(rows).encode()).hexdigest()[:16]
 
 
 @define(eq=False)
 class Stopwatch:
-    """Measures the longest time in which calls waited and none was answered."""
+    """Measures the longest period in which calls were pending and none completed."""
 
     gap_s: float = 0.0
     waiting: int = 0
@@ -82,7 +83,7 @@ class Stopwatch:
 
     @contextmanager
     def call(self) -> Iterator[None]:
-        """Around one call."""
+        """Track one call for the duration of the block."""
         if self.waiting == 0:
             self._since = anyio.current_time()
         self.waiting += 1
@@ -97,18 +98,18 @@ class Stopwatch:
 
 @define(eq=False)
 class Books:
-    """Everything that was asked of the cluster, and what it answered."""
+    """A record of all orders sent to the cluster and their results."""
 
     opening: Mapping[str, int]
     movements: dict[str, Movement] = field(factory=dict)
-    """By reference. One that is ordered is entered by itself."""
-    answers: list[Answer] = field(factory=list)
+    """All orders, by reference. `order` adds them automatically."""
+    results: list[OrderResult] = field(factory=list)
     problems: list[str] = field(factory=list)
-    watch: Stopwatch = field(factory=Stopwatch)
+    stopwatch: Stopwatch = field(factory=Stopwatch)
     _last_seq: dict[int, int] = field(factory=dict)
-    """Of each terminal."""
+    """The most recent seq returned to each terminal."""
     _imported: dict[int, Counter[str]] = field(factory=dict)
-    """What came from files, by seq."""
+    """Stock changes made by imports, by seq."""
 
     async def order(
         self,
@@ -118,11 +119,12 @@ class Books:
         *,
         reservation: Reservation | None = None,
         key: str | None = None,
-        patience_s: float = 60.0,
+        max_wait_s: float = 60.0,
     ) -> Settled | None:
-        """A terminal places one order, and writes down how it ended. It has one at a time.
+        """Place an order and record its result. A terminal may place only one at a time.
 
-        `reservation` is what to fulfill or release. None is returned for a problem.
+        `reservation` is the reservation to fulfill or release. If the call fails, record a problem
+        and return None.
         """
         self.movements[movement.reference] = movement
         command = partial(
@@ -133,48 +135,48 @@ class Books:
         )
         began = anyio.current_time()
         try:
-            with self.watch.call():
-                settled = await settle(inventory, command, patience_s)
+            with self.stopwatch.call():
+                settled = await settle(inventory, command, max_wait_s)
         except DistinvError as error:
-            self.problems.append(f"order {movement.reference} ended in {error.code}: {error}")
+            self.problems.append(f"order {movement.reference} failed with {error.code}: {error}")
             return None
         seq, ended = settled.seq, anyio.current_time()
         if seq <= self._last_seq.get(terminal, 0):
-            self.problems.append(f"order {movement.reference}: seq {seq} is not above the last")
+            self.problems.append(f"order {movement.reference}: seq {seq} did not increase")
         self._last_seq[terminal] = seq
-        self.answers.append(Answer(seq, movement.reference, settled, began, ended))
+        self.results.append(OrderResult(seq, movement.reference, settled, began, ended))
         return settled
 
     def enter(self, movement: Movement, receipt: Receipt) -> None:
-        """Write down what was not done at a till."""
+        """Record a stock movement that was not made through `order`."""
         self.movements[movement.reference] = movement
-        self.answers.append(Answer(receipt.seq, movement.reference, Settled(receipt, 0)))
+        self.results.append(OrderResult(receipt.seq, movement.reference, Settled(receipt, 0)))
 
     def accepted(self) -> Counter[str]:
-        """How many orders of each kind took effect."""
+        """Return the number of accepted orders of each kind."""
         return Counter(
-            self.movements[answer.reference].kind
-            for answer in self.answers
-            if answer.settled.accepted
+            self.movements[result.reference].kind
+            for result in self.results
+            if result.settled.accepted
         )
 
     @property
-    def refused(self) -> int:
-        return sum(not answer.settled.accepted for answer in self.answers)
+    def rejected(self) -> int:
+        return sum(not result.settled.accepted for result in self.results)
 
     @property
     def unknown_resolved(self) -> int:
-        return sum(answer.settled.unknown for answer in self.answers)
+        return sum(result.settled.unknown for result in self.results)
 
-    # --- the judgement --------------------------------------------------------------------------
+    # --- Checks ---------------------------------------------------------------------------------
 
     async def close(
-        self, servers: ServerProcesses, imported: Mapping[str, Mapping[str, int]] = NOTHING
+        self, servers: ServerProcesses, imported: Mapping[str, Mapping[str, int]] = NO_IMPORTS
     ) -> tuple[tuple[ServerStatus, ...], str]:
-        """All of the judgement, when the last till has stopped.
+        """Run all checks, after the last till has stopped.
 
-        `imported` is what files have changed, by reference and sku. Returns what the servers say
-        of themselves, and the digest that they must have.
+        `imported` holds the stock changes made by imports, by reference and SKU. Return the status
+        of each server and the expected digest.
         """
         statuses = await servers.wait_converged()
         async with servers.client("auditor") as inventory:
@@ -184,85 +186,87 @@ class Books:
         return statuses, digest
 
     def replay(self) -> dict[str, int]:
-        """The stock in the end. What cannot have happened is noted as a problem."""
-        times = Counter(answer.reference for answer in self.answers)
+        """Replay all results and return the final stock. Record impossible results as problems."""
+        times = Counter(result.reference for result in self.results)
         self._note(
-            (f"order {reference} was answered {times[reference]} times")
+            (f"order {reference} has {times[reference]} results")
             for reference in self.movements
             if times[reference] != 1
         )
-        seqs = Counter(answer.seq for answer in self.answers)
-        self._note(f"seq {seq} was given {n} times" for seq, n in seqs.items() if n > 1)
-        shelf = Shelf(dict(self.opening))
+        seqs = Counter(result.seq for result in self.results)
+        self._note(f"seq {seq} was assigned {n} times" for seq, n in seqs.items() if n > 1)
+        model = StockModel(dict(self.opening))
         for _, movement, settled in sorted(self._history(), key=itemgetter(0)):
-            short = shelf.lacks(movement)
+            short = model.shortages_for(movement)
             if not short:
-                shelf.apply(movement)
+                model.apply(movement)
             if settled is not None:
-                self._judge(movement, settled, shelf, short)
+                self._check_result(movement, settled, model, short)
             elif short:
-                self.problems.append(f"{movement.reference} took what was not there: {short}")
-        return shelf.on_hand
+                self.problems.append(f"{movement.reference} oversold; available: {short}")
+        return model.on_hand
 
     def _history(self) -> Iterator[tuple[int, Movement, Settled | None]]:
-        """All that changed the stock or was refused, each with its seq and what its till heard."""
-        for answer in self.answers:
-            yield answer.seq, self.movements[answer.reference], answer.settled
+        """Yield the seq, movement and result of every order and import. Imports have no result."""
+        for result in self.results:
+            yield result.seq, self.movements[result.reference], result.settled
         for seq, lines in self._imported.items():
-            yield seq, Movement("adjust", f"a file, at seq {seq},", dict(lines)), None
+            yield seq, Movement("adjust", f"the import at seq {seq}", dict(lines)), None
 
-    def _judge(
-        self, movement: Movement, settled: Settled, shelf: Shelf, short: Mapping[str, int]
+    def _check_result(
+        self, movement: Movement, settled: Settled, model: StockModel, short: Mapping[str, int]
     ) -> None:
-        """`shelf` is as the order has left it, and `short` what it lacked there."""
+        """Check one result, given the stock after the order and the shortages before it."""
         if settled.accepted == bool(short):
-            word = "sold" if settled.accepted else "refused"
+            word = "accepted" if settled.accepted else "rejected"
             self.problems.append(f"order {movement.reference} was wrongly {word}")
-        told, true = _told(settled, movement, shelf, short)
-        if told and told != true:
-            self.problems.append(f"order {movement.reference} was told wrong figures: {told}")
+        reported, expected = _reported_and_expected(settled, movement, model, short)
+        if reported and reported != expected:
+            self.problems.append(
+                f"order {movement.reference} returned wrong quantities: {reported}"
+            )
 
     def compare(self, statuses: Iterable[ServerStatus], digest: str) -> None:
-        """All servers must be in one state, and have this digest."""
+        """Check that all servers are in the same state and have the expected digest."""
         statuses = tuple(statuses)
         for status in statuses:
             if status.digest != digest:
-                self.problems.append(f"{status.name} has the digest {status.digest}, not {digest}")
+                self.problems.append(f"{status.name} has digest {status.digest}, expected {digest}")
         if len({(status.seq, status.state_digest) for status in statuses}) != 1:
             self.problems.append("the servers are not in the same state")
 
     async def audit(
-        self, inventory: InventoryClient, imported: Mapping[str, Mapping[str, int]] = NOTHING
+        self, inventory: InventoryClient, imported: Mapping[str, Mapping[str, int]] = NO_IMPORTS
     ) -> int:
-        """Read the whole ledger; returns how many references it has, the opening apart.
+        """Check the whole ledger and return its number of references, excluding the opening stock.
 
-        Where it has what was imported, `replay` takes that into account.
+        Also record the seqs of imported lines, for use by `replay`.
         """
         found = await _read_ledger(inventory)
         found.pop(OPENING, None)
         count = len(found)
         for reference, lines in imported.items():
-            self._place(reference, lines, found.pop(reference, {}))
+            self._check_import(reference, lines, found.pop(reference, {}))
         expected = {
-            answer.reference: {answer.seq: Counter(movement.effect())}
-            for answer in self.answers
-            if answer.settled.accepted and (movement := self.movements[answer.reference]).effect()
+            result.reference: {result.seq: Counter(movement.effect())}
+            for result in self.results
+            if result.settled.accepted and (movement := self.movements[result.reference]).effect()
         }
         self._note(
-            f"the ledger has order {reference} at {sorted(found.get(reference, ()))}, "
-            f"and not once with its lines at {sorted(expected.get(reference, ()))}"
+            f"the ledger has order {reference} at {sorted(found.get(reference, ()))}; expected "
+            f"it once, with its lines, at {sorted(expected.get(reference, ()))}"
             for reference in sorted(found.keys() | expected.keys())
             if found.get(reference) != expected.get(reference)
         )
         return count
 
-    def _place(
+    def _check_import(
         self, reference: str, lines: Mapping[str, int], found: Mapping[int, Counter[str]]
     ) -> None:
-        """The lines of a reference may be at several places, and each must be at one of them."""
+        """Check that each imported line appears exactly once. The lines may span several seqs."""
         entries = [entry for part in found.values() for entry in part.items()]
         if sorted(entries) != sorted(lines.items()):
-            self.problems.append(f"the ledger has not every line of {reference} once")
+            self.problems.append(f"the ledger does not have each line of {reference} exactly once")
         for seq, part in found.items():
             self._imported.setdefault(seq, Counter()).update(part)
 
@@ -271,7 +275,7 @@ class Books:
 
 
 async def _read_ledger(inventory: InventoryClient) -> dict[str, dict[int, Counter[str]]]:
-    """What changed, by reference, seq and sku."""
+    """Return all stock changes in the ledger, by reference, seq and SKU."""
     found: dict[str, dict[int, Counter[str]]] = {}
     after = None
     while True:
@@ -284,15 +288,17 @@ async def _read_ledger(inventory: InventoryClient) -> dict[str, dict[int, Counte
             return found
 
 
-def _told(
-    settled: Settled, movement: Movement, shelf: Shelf, short: Mapping[str, int]
+def _reported_and_expected(
+    settled: Settled, movement: Movement, model: StockModel, short: Mapping[str, int]
 ) -> tuple[object, object]:
-    """The figures in an answer, and what they must be."""
+    """Return the quantities in a response and the quantities expected by the model."""
     match settled.outcome:
         case Receipt(levels=levels):
-            told = {level.sku: (level.on_hand, level.reserved) for level in levels}
-            true = {sku: (shelf.on_hand.get(sku, 0), shelf.reserved[sku]) for sku in movement.lines}
-            return told, true
+            reported = {level.sku: (level.on_hand, level.reserved) for level in levels}
+            expected = {
+                sku: (model.on_hand.get(sku, 0), model.reserved[sku]) for sku in movement.lines
+            }
+            return reported, expected
         case Reservation(lines=lines):
             return {line.sku: line.quantity for line in lines}, movement.lines
         case InsufficientStock(shortages=shortages):

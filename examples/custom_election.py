@@ -1,15 +1,16 @@
-"""Three servers that elect their leader by a rule of your own: the lowest id that lives.
+"""Three servers use a custom election: the live server with the lowest id becomes the leader.
 
     python examples/custom_election.py [--json]
 
-The election is a class of forty lines, and comes in as `plugins=[…]` of each `Cluster`; no
-package and no entry point is needed (`lowest_load_election/` beside this file has both). The
-same plugin brings an observer, which tells how far every server has come.
+The election is a forty-line class, passed to each `Cluster` through `plugins=[…]`. It needs no
+package or entry point (see `lowest_load_election/` for an example with both). The same plugin
+provides an observer that tracks each server's progress.
 
-The servers run in this process, on loopback. While a client sells a hundred mugs one by one,
-the leader's network cable is pulled and put back: the others elect a new leader, the client
-goes on, and in the end the books of all three servers are the same. The last thing printed with
-`--json` is one JSON object; the exit status is 0 when everything came out right.
+The servers run in this process, on loopback. While a client sells mugs one at a time, the leader is
+disconnected and later reconnected. The other servers elect a new leader, the client keeps selling,
+and all three servers end up with the same stock.
+
+With `--json`, the last line of output is a JSON report. The exit status is 0 if all checks pass.
 """
 
 from __future__ import annotations
@@ -41,15 +42,16 @@ MUGS = 100
 
 
 class LowestId:
-    """Every server nominates the same one without a word; if nothing comes of it, the next one.
+    """Nominates the voter with the lowest id, then the next voter if no leader emerges.
 
-    The methods are pure: the core hands in the time, and calls again at `deadline`.
+    All servers make the same choice, so they need not exchange messages. The methods do no I/O: the
+    core passes in the current time and calls `on_deadline` when `deadline` is reached.
     """
 
     def __init__(self, context: ElectionContext, tally: Tally) -> None:
         self._self_id = context.self_id
         self._random = context.random
-        self._patience_us = 4 * context.timing.election_answer_us
+        self._timeout_us = 4 * context.timing.election_answer_us
         self._tally = tally
         self._voters: Sequence[NodeId] = ()
         self._suspected: NodeId | None = None
@@ -73,7 +75,7 @@ class LowestId:
         return ()
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Iterable[ElectionAction]:
-        return ()  # this election needs none
+        return ()  # This election uses no messages.
 
     def deadline(self) -> int | None:
         return self._deadline
@@ -88,32 +90,32 @@ class LowestId:
             return ()
         nominee = candidates[self._turn % len(candidates)]
         self._turn += 1
-        self._deadline = now + self._patience_us + self._random.randrange(self._patience_us)
+        self._deadline = now + self._timeout_us + self._random.randrange(self._timeout_us)
         self._tally.nominations += 1
         return (Nominate(nominee),)
 
 
 @define(eq=False)
 class Tally:
-    """What happened, over all servers of this process."""
+    """Statistics shared by all servers in this process."""
 
     nominations: int = 0
     leaders: dict[NodeId, None] = field(factory=dict)
-    """Whom a server has followed so far."""
+    """Every leader seen so far, as an ordered set."""
     seqs: dict[str, int] = field(factory=dict)
-    """How far each server has come, by its name."""
+    """The last applied seq of each server, by server name."""
     changed: anyio.Event = field(factory=anyio.Event)
 
     async def wait_for_seq(self, seq: int) -> None:
-        """Until every server has applied `seq`."""
+        """Wait until every server has applied `seq`."""
         while len(self.seqs) < SERVERS or min(self.seqs.values()) < seq:
             self.changed = anyio.Event()
             await self.changed.wait()
 
 
 @define
-class Watcher:
-    """Hears once per turn what happened in one server."""
+class ProgressObserver:
+    """An observer that receives one server's events after each iteration of the server loop."""
 
     server_name: str
     tally: Tally
@@ -129,7 +131,7 @@ class Watcher:
 
 @define
 class LowestIdPlugin:
-    """What is given as `plugins=[…]`: named factories, one hook for each kind."""
+    """The plugin object. Each hook returns the factories for one extension point, by name."""
 
     tally: Tally
 
@@ -139,15 +141,15 @@ class LowestIdPlugin:
 
     @hookimpl
     def distinv_observers(self) -> Mapping[str, ObserverFactory]:
-        def watcher(context: ObserverContext) -> Watcher:
-            return Watcher(context.server_name, self.tally)
+        def watcher(context: ObserverContext) -> ProgressObserver:
+            return ProgressObserver(context.server_name, self.tally)
 
         return {"tally": watcher}
 
 
 @define(eq=False)
 class Server:
-    """One server and its network cable."""
+    """A server whose network links can be cut."""
 
     cluster: Cluster
     cuts: Cuts
@@ -172,14 +174,14 @@ class Server:
 
 
 async def sell(inventory: InventoryClient, count: int) -> int:
-    """Sell so many mugs, one by one; returns the seq of the last sale."""
+    """Sell `count` mugs one at a time, and return the seq of the last sale."""
     seq = 0
     for _ in range(count):
         seq = (await inventory.ship({"MUG": 1}, reason="sold")).seq
     return seq
 
 
-async def pull_a_cable(servers: Sequence[Server]) -> Server:
+async def disconnect_leader(servers: Sequence[Server]) -> Server:
     """Cut the leader off from the other servers, in both directions."""
     while not (leading := [server for server in servers if server.cluster.is_leader]):
         await anyio.sleep(0.01)
@@ -189,7 +191,7 @@ async def pull_a_cable(servers: Sequence[Server]) -> Server:
     return leading[0]
 
 
-async def play(directory: Path) -> dict[str, object]:
+async def run_servers_and_client(directory: Path) -> dict[str, object]:
     tally, leave = Tally(), anyio.Event()
     name = f"custom-election-{secrets.token_hex(4)}"
     servers = [
@@ -202,7 +204,7 @@ async def play(directory: Path) -> dict[str, object]:
             await inventory.put_item("MUG", name="A mug")
             await inventory.receive({"MUG": MUGS}, reference="PO-1")
             await sell(inventory, MUGS // 4)
-            cut = await pull_a_cable(servers)
+            cut = await disconnect_leader(servers)
             await sell(inventory, MUGS // 4)
             cut.cuts.heal()
             seq = await sell(inventory, MUGS // 4)
@@ -213,7 +215,7 @@ async def play(directory: Path) -> dict[str, object]:
 
 
 def report(directory: Path, tally: Tally, digest: str) -> dict[str, object]:
-    """Compare the books that the stopped servers left with what they must be."""
+    """Check the data directories of the stopped servers and return the report."""
     servers, sound = [], True
     for number in range(1, SERVERS + 1):
         sound &= not verify(directory / f"node-{number}").problems
@@ -235,11 +237,11 @@ def report(directory: Path, tally: Tally, digest: str) -> dict[str, object]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Three servers with an election of their own.")
-    parser.add_argument("--json", action="store_true", help="print one JSON object at the end")
+    parser = argparse.ArgumentParser(description="Run three servers with a custom election.")
+    parser.add_argument("--json", action="store_true", help="print a JSON report at the end")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
-        found = anyio.run(play, Path(directory))
+        found = anyio.run(run_servers_and_client, Path(directory))
     if arguments.json:
         print(json.dumps(found))
     else:

@@ -1,4 +1,4 @@
-"""A web shop's stock with Django, in one file: python examples/django_shop.py runserver"""
+"""A single-file Django web shop. Run it with `python examples/django_shop.py runserver`."""
 
 import json
 
@@ -37,7 +37,7 @@ class InventoryErrors(MiddlewareMixin):
 
 @require_GET
 def product(request: HttpRequest, sku: str) -> JsonResponse:
-    stock.wait(timeout=5)  # only a worker's first request has to wait
+    stock.wait(timeout=5)  # Only a worker's first request has to wait.
     return JsonResponse({"name": stock.get_item(sku).name, "available": stock.available(sku)})
 
 
@@ -46,7 +46,7 @@ def place_order(request: HttpRequest, order: str) -> JsonResponse:
     try:
         lines = json.loads(request.body)
     except ValueError:
-        raise InvalidRequest('Send JSON, such as {"MUG": 2}.') from None
+        raise InvalidRequest('The request body must be JSON, such as {"MUG": 2}.') from None
     receipt = inventory.purchase(lines, reference=order, idempotency_key=f"order-{order}")
     return JsonResponse({"seq": receipt.seq})
 

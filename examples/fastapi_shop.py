@@ -1,4 +1,6 @@
-"""A web shop's stock with FastAPI: uvicorn --app-dir examples --factory fastapi_shop:create_app"""
+"""A FastAPI web shop. Run it with `uvicorn --app-dir examples --factory
+fastapi_shop:create_app`.
+"""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -23,7 +25,7 @@ def create_app(inventory: InventoryClient | None = None) -> FastAPI:
     app.state.stock = stock
 
     @app.exception_handler(DistinvError)
-    async def answer_error(request: Request, error: DistinvError) -> JSONResponse:
+    async def handle_error(request: Request, error: DistinvError) -> JSONResponse:
         problem = problem_of(error)
         return JSONResponse(problem.body, problem.status, problem.headers)
 

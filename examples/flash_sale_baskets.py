@@ -1,13 +1,16 @@
-"""A flash sale of baskets: every one holds the article of the day, and fourteen others.
+"""A flash sale in which every basket contains the same scarce item and fourteen others.
 
     python examples/flash_sale_baskets.py --json
 
-Some terminals sell their basket at once. The others set it aside while the customer pays; then it
-is sold, or, when the customer has too little money, given back. Nobody may end up with half a
-basket, and nothing may be promised twice. Judged is every answer, refusals included: a plain replay
-in the order of their seq says which baskets could be had, and what was missing for the others. The
-last thing printed with `--json` is one JSON object. Exit status: 0 all is well, 1 it is not, 2
-wrong usage.
+Some terminals sell their basket immediately. The others reserve it while the customer pays, then
+fulfill the reservation, or release it if the payment fails. No customer may get a partial basket,
+and no unit may be promised twice.
+
+The example checks every response, including rejections, against a replay in seq order. The replay
+determines which baskets were available and which items the others lacked.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -23,24 +26,24 @@ from random import Random
 import anyio
 from books import Books
 from retail_data import Movement, MovementKind
-from stage import Report, Say, describe, make_parser, play, positive, run_servers, show
+from stage import Log, Report, describe, make_parser, positive, run_example, run_servers, show
 from trading import HANG_S, open_shop, rush
 
 from distinv import InventoryClient
 from distinv.errors import InsufficientStock
 
-HOT = "ARTICLE-OF-THE-DAY"
-SHELF = tuple(f"ARTICLE-{number}" for number in range(1, 101))
+HOT = "DEAL-OF-THE-DAY"
+SHELF = tuple(f"ITEM-{number}" for number in range(1, 101))
 LINES = 15
 PAYING_S = 0.5
-"""The longest that a customer takes to pay."""
+"""Maximum time that a customer takes to pay."""
 
 
 async def shop(books: Books, inventory: InventoryClient, number: int) -> None:
-    """One customer at a till: every fourth has the money ready, every fourth has too little."""
+    """Serve one customer. A quarter pay immediately, half pay later, and a quarter fail to pay."""
     random = Random(number)
     basket = {HOT: 1} | {sku: random.randint(1, 3) for sku in random.sample(SHELF, LINES - 1)}
-    order = partial(books.order, inventory, number, patience_s=HANG_S / 3)
+    order = partial(books.order, inventory, number, max_wait_s=HANG_S / 3)
     if number % 4 == 0:
         await order(document("purchase", f"order-{number}", basket))
         return
@@ -59,24 +62,27 @@ def document(kind: MovementKind, reference: str, basket: dict[str, int]) -> Move
     return Movement(kind, reference, basket, {"reference": reference})
 
 
-async def sell_baskets(options: argparse.Namespace, say: Say) -> Report:
+async def sell_baskets(options: argparse.Namespace, log: Log) -> Report:
     opening = {HOT: options.units} | dict.fromkeys(SHELF, max(10, options.units * 2 // 5))
     books = Books(opening)
     async with run_servers(options, "baskets", books.problems) as servers:
-        say(f"{options.servers} servers have found each other")
+        log(f"{options.servers} servers are ready")
         async with servers.client("stockroom") as inventory:
             await open_shop(inventory, dict.fromkeys(opening, ""), opening)
-        say(f"{options.terminals} customers want {LINES} things; there are {options.units} {HOT}")
+        log(
+            f"{options.terminals} customers each want {LINES} items; {options.units} units of "
+            f"{HOT} on hand"
+        )
         began = time.perf_counter()
         hanging = await rush(servers, options.terminals, partial(shop, books), options.timeout)
         seconds = time.perf_counter() - began
-        say("the rush is over; looking into the books")
+        log("the sale is over; checking the results")
         statuses, digest = await books.close(servers)
         async with servers.client("stocktaker") as inventory:
             levels = [level async for level in inventory.iter_levels()]
     if hanging:
-        books.problems.append(f"{hanging} terminals hang")
-    books.problems += [f"{each.sku} is still set aside" for each in levels if each.reserved]
+        books.problems.append(f"{hanging} terminals did not finish")
+    books.problems += [f"{each.sku} is still reserved" for each in levels if each.reserved]
     accepted = books.accepted()
     report = describe(statuses, digest, books.problems) | {
         "baskets": options.terminals,
@@ -85,7 +91,7 @@ async def sell_baskets(options: argparse.Namespace, say: Say) -> Report:
         "set_aside": accepted["reserve"],
         "sold_when_paid": accepted["fulfill"],
         "given_back": accepted["release"],
-        "refused": books.refused,
+        "refused": books.rejected,
         "missing": missing(books),
         "left": next(level.on_hand for level in levels if level.sku == HOT),
         "hanging": hanging,
@@ -95,27 +101,31 @@ async def sell_baskets(options: argparse.Namespace, say: Say) -> Report:
         "backend": options.backend,
         "loss": options.loss,
     }
-    show(report, say)
+    show(report, log)
     return report
 
 
 def missing(books: Books) -> dict[str, int]:
-    """Why baskets were refused."""
+    """Count the rejected baskets by which items were out of stock."""
     why: Counter[str] = Counter()
-    for answer in books.answers:
-        if isinstance(refusal := answer.settled.outcome, InsufficientStock):
-            short = {shortage.sku for shortage in refusal.shortages}
+    for result in books.results:
+        if isinstance(rejection := result.settled.outcome, InsufficientStock):
+            short = {shortage.sku for shortage in rejection.shortages}
             others = "others" if short - {HOT} else ""
             why[" and ".join(filter(None, (HOT if HOT in short else "", others)))] += 1
     return dict(sorted(why.items()))
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = make_parser("Many tills want baskets that share one article.", terminals=200)
+    parser = make_parser("Let many tills sell baskets that share one scarce item.", terminals=200)
     parser.add_argument(
-        "--units", metavar="N", type=positive, default=100, help="of the article of the day (100)"
+        "--units",
+        metavar="N",
+        type=positive,
+        default=100,
+        help="units of the scarce item (default: 100)",
     )
-    return play(parser.parse_args(arguments), sell_baskets)
+    return run_example(parser.parse_args(arguments), sell_baskets)
 
 
 if __name__ == "__main__":

@@ -1,13 +1,16 @@
-"""A cluster that grows and shrinks while tills go on selling: 1, 3, 5, 7 servers, and 3 again.
+"""A cluster grows from 1 to 3, 5 and 7 servers and shrinks back to 3 while tills keep selling.
 
     python examples/grow_and_shrink.py --json
 
-Every server is started with the cluster's name (and key) only: it finds the others, gets the log,
-and is given a vote when it has kept up for some seconds. At the end servers leave, one after the
-other, the leader among them. All the while each terminal receives and sells one article after the
-other. Judged are: no call failed, none took effect twice or was lost, all digests are equal, and
-the number of voters was always odd and at most five. The last thing printed with `--json` is one
-JSON object. Exit status: 0 all is well, 1 it is not, 2 wrong usage.
+Each server is started with only the cluster's name and key. It discovers the others, catches up on
+the log, and becomes a voter once it has kept up for a few seconds. At the end, servers leave one at
+a time, including the leader. The terminals receive and sell items throughout.
+
+The example checks that no call fails, that no command is lost or applied twice, that all digests
+match, and that the number of voters is always odd and at most five.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from collections.abc import Sequence
 import anyio
 from attrs import define, field
 from books import Books
-from stage import Report, Say, describe, make_parser, play, run_servers, seconds, show
+from stage import Log, Report, describe, make_parser, run_example, run_servers, seconds, show
 from trading import open_shop, trading
 
 from distinv import InventoryClient
@@ -29,16 +32,16 @@ from distinv.testing.processes import ServerProcesses
 from distinv.testing.server_process import wait_until
 
 STEPS = (1, 3, 5, 7, 3)
-SKUS = tuple(f"ARTICLE-{number}" for number in range(1, 6))
+SKUS = tuple(f"ITEM-{number}" for number in range(1, 6))
 OPENING_UNITS = 1_000_000
-PATIENCE_S = 60.0
+MAX_WAIT_S = 60.0
 VOTERS_MAX = 5
-LOOK_S = 0.05
+POLL_S = 0.05
 
 
 @define(eq=False)
-class Census:
-    """How many voters there were, whenever somebody looked."""
+class VoterCounts:
+    """Polls the number of voters and records each change."""
 
     counts: list[int] = field(factory=list)
 
@@ -47,11 +50,11 @@ class Census:
             voters = await voters_of(inventory)
             if voters and (not self.counts or self.counts[-1] != voters):
                 self.counts.append(voters)
-            await anyio.sleep(LOOK_S)
+            await anyio.sleep(POLL_S)
 
 
 async def voters_of(inventory: InventoryClient) -> int:
-    """By the leader's word; 0 when nobody leads just now."""
+    """Return the number of voters according to the leader, or 0 if there is no leader."""
     try:
         replies = await inventory.status(timeout=1.0)
     except Unavailable:
@@ -63,46 +66,46 @@ async def voters_of(inventory: InventoryClient) -> int:
     return sum(each.votes for each in newest.servers)
 
 
-async def grow_and_shrink(options: argparse.Namespace, say: Say) -> Report:
+async def grow_and_shrink(options: argparse.Namespace, log: Log) -> Report:
     books = Books(dict.fromkeys(SKUS, OPENING_UNITS))
     steps: list[dict[str, object]] = []
-    census = Census()
+    voter_counts = VoterCounts()
     async with (
         run_servers(options, "grow-and-shrink", books.problems, count=1, expect=None) as servers,
-        servers.client("manager", timeout=PATIENCE_S) as manager,
+        servers.client("manager", timeout=MAX_WAIT_S) as manager,
     ):
         await open_shop(manager, dict.fromkeys(SKUS, ""), books.opening)
         async with anyio.create_task_group() as group:
-            group.start_soon(census.watch, manager)
+            group.start_soon(voter_counts.watch, manager)
             async with trading(servers, books, SKUS, options.terminals, options.timeout):
                 for count in STEPS:
-                    steps.append(await step(servers, manager, books, count, say))
+                    steps.append(await step(servers, manager, books, count, log))
                     await anyio.sleep(options.seconds)
             group.cancel_scope.cancel()
-        say("the tills have stopped; looking into the books")
+        log("the tills have stopped; checking the results")
         statuses, digest = await books.close(servers)
-    wrong = [count for count in census.counts if count % 2 == 0 or count > VOTERS_MAX]
-    books.problems += [f"there were {count} voters" for count in wrong]
+    wrong = [count for count in voter_counts.counts if count % 2 == 0 or count > VOTERS_MAX]
+    books.problems += [f"invalid number of voters: {count}" for count in wrong]
     report = describe(statuses, digest, books.problems) | {
         "steps": steps,
-        "voters": census.counts,
+        "voters": voter_counts.counts,
         "orders": len(books.movements),
-        "refused": books.refused,
+        "refused": books.rejected,
         "unknown": books.unknown_resolved,
-        "write_gap_ms_max": round(books.watch.gap_s * 1_000, 1),
+        "write_gap_ms_max": round(books.stopwatch.gap_s * 1_000, 1),
         "terminals": options.terminals,
         "election": options.election,
         "backend": options.backend,
     }
-    show(report, say)
+    show(report, log)
     return report
 
 
 async def step(
-    servers: ServerProcesses, manager: InventoryClient, books: Books, count: int, say: Say
+    servers: ServerProcesses, manager: InventoryClient, books: Books, count: int, log: Log
 ) -> dict[str, object]:
-    """Start servers, or let some leave, until there are `count`, and wait for their votes."""
-    began, answered = time.perf_counter(), len(books.answers)
+    """Add or remove servers until `count` are running, then wait for the voter set to adjust."""
+    began, answered = time.perf_counter(), len(books.results)
     while len(servers.running) < count:
         await servers.add()
     while len(servers.running) > count:
@@ -114,19 +117,19 @@ async def step(
     async def voting() -> bool:
         return await voters_of(manager) == voters
 
-    await wait_until(voting, PATIENCE_S, f"there are not {voters} voters")
+    await wait_until(voting, MAX_WAIT_S, f"the cluster did not reach {voters} voters")
     took_s = round(time.perf_counter() - began, 3)
-    orders = len(books.answers) - answered
-    say(f"{count} servers, {voters} voters after {took_s} s and {orders} orders")
+    orders = len(books.results) - answered
+    log(f"{count} servers, {voters} voters after {took_s} s and {orders} orders")
     return {"servers": count, "voters": voters, "seconds": took_s, "orders": orders}
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = make_parser("A cluster that grows and shrinks while tills go on.", terminals=8)
+    parser = make_parser("Grow and shrink a cluster while tills keep selling.", terminals=8)
     parser.add_argument(
-        "--seconds", type=seconds, default=2.0, help="between two steps, to sell in (2)"
+        "--seconds", type=seconds, default=2.0, help="time to sell between steps (default: 2)"
     )
-    return play(parser.parse_args(arguments), grow_and_shrink)
+    return run_example(parser.parse_args(arguments), grow_and_shrink)
 
 
 if __name__ == "__main__":

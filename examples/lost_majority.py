@@ -1,15 +1,20 @@
-"""A majority of the servers is killed while tills go on selling, and comes back.
+"""A majority of the servers is killed and restarted while tills keep selling.
 
     python examples/lost_majority.py --json
 
-Twice: the first time the leader is among the killed (SIGKILL), the second time it is spared and
-has to notice that it is alone. Meanwhile more tills open, and no write can be acknowledged. Judged
-are: every call ends within its time-out, in `Unavailable` (certainly not applied) or in
-`OutcomeUnknown` (then the till asks what became of it); each survivor goes on answering
-`read="local"`, and what it says was the stock as of the seq that it names; when the killed are
-started again the tills go on by themselves; and in the end no order was lost or took effect twice.
-The last thing printed with `--json` is one JSON object. Exit status: 0 all is well, 1 it is not,
-2 wrong usage.
+There are two outages. In the first, the leader is among the servers killed with SIGKILL. In the
+second, it survives and must detect that it has lost its quorum. More tills open during each outage,
+when no write can be acknowledged. The example checks that:
+
+- Every call ends within its timeout, with `Unavailable` (definitely not applied) or
+  `OutcomeUnknown` (the till then resolves the outcome).
+- Each surviving server still answers `read="local"` queries, with the correct stock for the seq
+  that it reports.
+- The tills resume automatically when the servers are restarted.
+- No order is lost or applied twice.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -27,7 +32,17 @@ import anyio
 from anyio.abc import TaskGroup
 from attrs import define, field, frozen
 from books import OPENING, Books
-from stage import Report, Say, WrongUsage, describe, make_parser, play, run_servers, seconds, show
+from stage import (
+    Log,
+    Report,
+    UsageError,
+    describe,
+    make_parser,
+    run_example,
+    run_servers,
+    seconds,
+    show,
+)
 from trading import orders_of
 
 from distinv import InventoryClient
@@ -35,37 +50,39 @@ from distinv.errors import DistinvError, OutcomeUnknown, Unavailable
 from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import wait_until
 
-SKU = "ARTICLE"
+SKU = "ITEM"
 OPENING_UNITS = 1_000_000
 TIMEOUT_S = 1.5
 LATE_S = 1.0
-"""A call that ends so long after its time-out is late, however busy the machine is."""
-NEWCOMERS = 2
-"""Tills that open while there is no majority."""
+"""Time by which a call may exceed its timeout, to allow for a busy machine."""
+EXTRA_TILLS = 2
+"""Number of tills that open during each outage."""
 READ_S = 0.05
-"""Between two local reads."""
-PATIENCE_S = 60.0
+"""Interval between local reads."""
+MAX_WAIT_S = 60.0
 
-ENDS = [each.__name__ for each in (OutcomeUnknown, Unavailable, *Unavailable.__subclasses__())]
-"""How a call may end while there is no majority."""
+EXPECTED_ERRORS = [
+    each.__name__ for each in (OutcomeUnknown, Unavailable, *Unavailable.__subclasses__())
+]
+"""Names of the errors that a call may raise during an outage."""
 
 T = TypeVar("T")
 
 
 @frozen
 class Call:
-    """One call of a till, however it ended."""
+    """The timing and outcome of one call by a till."""
 
     what: str
     began: float
     ended: float
     end: str
-    """"answered", or the error's name."""
+    """Either "answered" or the name of the error."""
 
 
 @define(eq=False)
 class Till:
-    """An inventory whose calls are written down."""
+    """A client wrapper that records every call."""
 
     inventory: InventoryClient
     calls: list[Call]
@@ -92,21 +109,21 @@ class Till:
 
 @frozen
 class Outage:
-    """From when on a majority was gone, and until when nobody was started again."""
+    """The period from killing a majority of the servers to restarting them."""
 
     spared: bool
-    """The leader was not among the killed."""
+    """Whether the leader survived."""
     began: float
     ended: float
     resumed: float
-    """When the next call of a till was answered."""
+    """Time of the first successful call after the restart."""
     reads: tuple[tuple[str, int, int], ...]
-    """Local reads: whom, as of which seq, how much on hand."""
+    """Results of local reads, as (server name, seq, units on hand)."""
 
 
 @define(eq=False)
 class Load:
-    """Terminals that sell and receive until they are told to stop."""
+    """Terminals that sell and receive stock until `stopping` is set."""
 
     servers: ServerProcesses
     books: Books
@@ -127,23 +144,23 @@ class Load:
             for order in orders_of(number, [SKU]):
                 if self.stopping:
                     return
-                await self.books.order(till, number, order, patience_s=PATIENCE_S)
+                await self.books.order(till, number, order, max_wait_s=MAX_WAIT_S)
 
     def answered_since(self, moment: float) -> Call | None:
-        """The first call to be answered since then."""
+        """Return the first call that succeeded at or after `moment`, or None."""
         later = [each for each in self.calls if each.ended >= moment and each.end == "answered"]
         return min(later, key=lambda each: each.ended, default=None)
 
 
-async def lose_majority(options: argparse.Namespace, say: Say) -> Report:
+async def lose_majority(options: argparse.Namespace, log: Log) -> Report:
     if options.servers < 3 or options.servers % 2 == 0:
-        raise WrongUsage("give an odd number of servers, at least 3: --servers 3")
+        raise UsageError("--servers must be an odd number, at least 3")
     timeout_s = options.timeout or TIMEOUT_S
     books = Books({SKU: OPENING_UNITS})
     outages: list[Outage] = []
     async with (
         run_servers(options, "lost-majority", books.problems) as servers,
-        servers.client("manager", timeout=PATIENCE_S) as manager,
+        servers.client("manager", timeout=MAX_WAIT_S) as manager,
     ):
         await manager.put_item(SKU)
         await manager.receive({SKU: OPENING_UNITS}, reference=OPENING)
@@ -152,28 +169,28 @@ async def lose_majority(options: argparse.Namespace, say: Say) -> Report:
             load.open(options.terminals)
             for spared in (False, True):
                 await anyio.sleep(options.seconds / 2)
-                outages.append(await outage(load, spared, options.seconds, say))
+                outages.append(await outage(load, spared, options.seconds, log))
             load.stopping = True
-        say("the tills have stopped; looking into the books")
+        log("the tills have stopped; checking the results")
         statuses, digest = await books.close(servers)
     for each in outages:
-        judge(each, load, books)
+        check(each, load, books)
     report = describe(statuses, digest, books.problems) | {
         "orders": len(books.movements),
         "timeout_s": timeout_s,
-        "outages": [tell(each, load) for each in outages],
+        "outages": [summarize(each, load) for each in outages],
         "unknown": books.unknown_resolved,
         "terminals": load.tills,
         "election": options.election,
         "backend": options.backend,
         "loss": options.loss,
     }
-    show(report, say)
+    show(report, log)
     return report
 
 
-async def outage(load: Load, spared: bool, lasts_s: float, say: Say) -> Outage:
-    """Kill a majority, read from who is left, start the killed again, wait for the next sale."""
+async def outage(load: Load, spared: bool, lasts_s: float, log: Log) -> Outage:
+    """Kill a majority, read from the survivors, restart the majority, and wait for a sale."""
     servers = load.servers
     leader = await servers.leader()
     others = [each for each in servers.running if each is not leader]
@@ -183,8 +200,8 @@ async def outage(load: Load, spared: bool, lasts_s: float, say: Say) -> Outage:
         await server.kill()
     began = time.perf_counter()
     names = ", ".join(each.name for each in killed)
-    say(f"killed {names}; {'the leader' if spared else 'no leader'} is left")
-    load.open(NEWCOMERS)
+    log(f"killed {names}; the leader {'survived' if spared else 'was among them'}")
+    load.open(EXTRA_TILLS)
     reads: list[tuple[str, int, int]] = []
     with anyio.move_on_after(lasts_s):
         async with anyio.create_task_group() as readers:
@@ -193,69 +210,73 @@ async def outage(load: Load, spared: bool, lasts_s: float, say: Say) -> Outage:
     ended = time.perf_counter()
     for server in killed:
         server.launch()
-    say(f"started {names} again")
+    log(f"restarted {names}")
     await wait_until(
-        lambda: load.answered_since(ended) is not None, PATIENCE_S, "the tills do not go on"
+        lambda: load.answered_since(ended) is not None, MAX_WAIT_S, "the tills did not resume"
     )
     await servers.wait_ready()
     first = load.answered_since(ended)
-    assert first is not None, "looked at just now"
+    assert first is not None, "checked by wait_until above"
     return Outage(spared, began, ended, first.ended, tuple(reads))
 
 
 async def read(load: Load, server: ServerProcess, reads: list[tuple[str, int, int]]) -> None:
-    """Ask this one server what it has, again and again."""
-    assert server.address is not None, "it is ready, so it has said where it listens"
+    """Repeat local reads from one server until cancelled."""
+    assert server.address is not None, "a ready server has reported its address"
     async with load.servers.client("reader", servers=[server.address]) as inventory:
         while True:
             try:
                 level = await inventory.level(SKU, read="local", timeout=load.timeout_s)
             except Unavailable as error:
-                load.books.problems.append(f"no local read from {server.name}: {error}")
+                load.books.problems.append(f"local read from {server.name} failed: {error}")
             else:
                 reads.append((server.name, level.as_of, level.on_hand))
             await anyio.sleep(READ_S)
 
 
 def during(outage: Outage, load: Load) -> list[Call]:
-    """The calls that ran into it: they began before it was over, and none ended before it."""
+    """Return the calls that overlapped the outage."""
     return [each for each in load.calls if outage.began <= each.ended and each.began < outage.ended]
 
 
-def judge(outage: Outage, load: Load, books: Books) -> None:
-    """Write down what must not be."""
+def check(outage: Outage, load: Load, books: Books) -> None:
+    """Check the calls and local reads made during an outage, and record any problems."""
     on_hand = stock_at(books)
     for call in during(outage, load):
         took_s = call.ended - call.began
         if took_s > load.timeout_s + LATE_S:
-            books.problems.append(f"a {call.what} ended after {took_s:.3f} s in {call.end}")
+            books.problems.append(f"a {call.what} call took {took_s:.3f} s (outcome: {call.end})")
         within = outage.began <= call.began and call.ended <= outage.ended
-        if within and call.end not in ENDS:
-            books.problems.append(f"a {call.what} without a majority ended in {call.end}")
+        if within and call.end not in EXPECTED_ERRORS:
+            books.problems.append(
+                f"unexpected outcome of a {call.what} call without a quorum: {call.end}"
+            )
     last: dict[str, int] = {}
     for name, as_of, units in outage.reads:
         if units != on_hand(as_of):
-            books.problems.append(f"{name} said {units} as of {as_of}, not {on_hand(as_of)}")
+            books.problems.append(
+                f"{name} reported {units} units at seq {as_of}, expected {on_hand(as_of)}"
+            )
         if as_of < last.get(name, 0):
-            books.problems.append(f"{name} went back to {as_of} from {last[name]}")
+            books.problems.append(f"{name} went back from seq {last[name]} to seq {as_of}")
         last[name] = as_of
     if not outage.reads:
-        books.problems.append("nobody was read from")
+        books.problems.append("no local read succeeded during the outage")
 
 
 def stock_at(books: Books) -> Callable[[int], int]:
-    """What was on hand as of a seq, by the answers that the tills were given."""
+    """Return a function that maps a seq to the units on hand, based on the tills' results."""
     done = sorted(
-        (answer.seq, books.movements[answer.reference].effect()[SKU])
-        for answer in books.answers
-        if answer.settled.accepted
+        (result.seq, books.movements[result.reference].effect()[SKU])
+        for result in books.results
+        if result.settled.accepted
     )
     seqs = [seq for seq, _ in done]
     sums = [*accumulate((delta for _, delta in done), initial=books.opening[SKU])]
     return lambda seq: sums[bisect_right(seqs, seq)]
 
 
-def tell(outage: Outage, load: Load) -> dict[str, object]:
+def summarize(outage: Outage, load: Load) -> dict[str, object]:
     calls = during(outage, load)
     return {
         "leader": "spared" if outage.spared else "killed",
@@ -270,11 +291,11 @@ def tell(outage: Outage, load: Load) -> dict[str, object]:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = make_parser("A majority of the servers is killed, and comes back.", terminals=8)
+    parser = make_parser("Kill and restart a majority of the servers.", terminals=8)
     parser.add_argument(
-        "--seconds", type=seconds, default=4.0, help="how long a majority is gone (4)"
+        "--seconds", type=seconds, default=4.0, help="duration of each outage (default: 4)"
     )
-    return play(parser.parse_args(arguments), lose_majority)
+    return run_example(parser.parse_args(arguments), lose_majority)
 
 
 if __name__ == "__main__":

@@ -1,15 +1,17 @@
-"""The nightly deliveries are imported while tills trade; the job is killed, and run again.
+"""A nightly import of deliveries is killed and rerun while tills keep selling.
 
     python examples/nightly_import.py --json
 
-A file of 20,000 lines, 50 to a delivery note, is imported by a program of its own. At 40 % that is
-killed (SIGKILL), with more lines under way; then it is run again from the beginning, as after any
-accident, and every line must be there once. Tills trade all the while. How long their customers
-wait is measured during both runs and in the quiet time before each, on the same machine and beside
-the same neighbours: so the ratio tells what the import costs them, and not how fast the machine is.
+A separate process imports a file of 20,000 lines, 50 per delivery note. At 40 % it is killed with
+SIGKILL, with more lines in flight. The job is then rerun from the beginning, as it would be after a
+crash. The example checks that every line is applied exactly once.
 
-The last thing printed with `--json` is one JSON object. Exit status: 0 all is well, 1 it is not, 2
-wrong usage.
+The tills' latency is measured during both runs and in a quiet period before each. Both measurements
+share the same machine and background load, so their ratio shows the cost of the import rather than
+the speed of the machine.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -29,7 +31,17 @@ from statistics import quantiles
 import anyio
 from attrs import define, field
 from books import Books
-from stage import Report, Say, describe, make_parser, play, positive, run_servers, seconds, show
+from stage import (
+    Log,
+    Report,
+    describe,
+    make_parser,
+    positive,
+    run_example,
+    run_servers,
+    seconds,
+    show,
+)
 from trading import open_shop, trading
 
 from distinv.config import Config
@@ -38,32 +50,34 @@ from distinv.sync import InventoryClient
 from distinv.testing.processes import ServerProcesses
 from distinv.testing.server_process import wait_until
 
-SKUS = tuple(f"ARTICLE-{number:04}" for number in range(1, 2_753))
+SKUS = tuple(f"ITEM-{number:04}" for number in range(1, 2_753))
 UNITS = 1_000
 NOTE_LINES = 50
 TILL_PAUSE_S = 0.02
 KILLED_AT = 0.4
-"""The part of the lines that is done then."""
+"""Fraction of the lines after which the first run is killed."""
 NEVER = 2.0
-LOOK_S = 0.02
-PATIENCE_S = 60.0
-SLOWER = 10.0
-"""How many times as long half of the customers may wait at most. It was 1.2 to 1.9 in twenty runs
-on two busy cores, and is more where they wait less without the import. An order can find four of
-its commands before it, some ten milliseconds each, and that bounds it. Had the tills to wait until
-the import is through, it would be hundreds."""
+POLL_S = 0.02
+MAX_WAIT_S = 60.0
+MAX_SLOWDOWN = 10.0
+"""Maximum factor by which the import may increase the median latency of orders.
 
-# --- the job ----------------------------------------------------------------------------------
+Twenty runs on two busy cores gave 1.2 to 1.9; the factor is higher where the baseline latency is
+lower. It is bounded because an order waits behind at most four import commands of about 10 ms each.
+If the tills had to wait for the whole import, the factor would be in the hundreds.
+"""
+
+# --- The import job ---------------------------------------------------------------------------
 
 
 def job(
     cluster: str, config: Config, key: bytes | None, path: Path, killed_at: float, to: Connection
 ) -> None:
-    """A program without an event loop, as one writes it for the night.
+    """Import the file with the blocking client, as a typical batch job would.
 
-    It kills itself, or on a fast machine the import would be over before somebody else did.
+    The job kills itself because, on a fast machine, it could finish before its parent killed it.
     """
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal's Ctrl-C is for who started it
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process handles Ctrl-C.
 
     def progress(done: int, lines: int) -> None:
         if done >= killed_at * lines:
@@ -77,7 +91,7 @@ def job(
 
 
 async def run_job(servers: ServerProcesses, path: Path, killed_at: float) -> ImportReport | None:
-    """Run it in a process of its own. None when that was killed before it could report."""
+    """Run the job in a subprocess. Return its report, or None if it was killed."""
     context = get_context("spawn")
     receiver, sender = context.Pipe(duplex=False)
     with receiver, sender:
@@ -86,7 +100,7 @@ async def run_job(servers: ServerProcesses, path: Path, killed_at: float) -> Imp
         process.start()
         try:
             while process.is_alive():
-                await anyio.sleep(LOOK_S)
+                await anyio.sleep(POLL_S)
         finally:
             process.kill()
             process.join()
@@ -95,7 +109,7 @@ async def run_job(servers: ServerProcesses, path: Path, killed_at: float) -> Imp
 
 
 def deliveries(lines: int) -> dict[str, dict[str, int]]:
-    """Units by delivery note and sku."""
+    """Generate the delivered units, by delivery note and SKU."""
     random = Random(lines)
     return {
         f"note-{number:05}": {
@@ -113,26 +127,26 @@ def write(notes: Mapping[str, Mapping[str, int]], path: Path) -> None:
             table.writerows((reference, sku, units) for sku, units in lines.items())
 
 
-# --- what it costs ----------------------------------------------------------------------------
+# --- The effect on latency --------------------------------------------------------------------
 
 
 @define(eq=False)
-class Waits:
-    """How long customers have waited, in seconds: one after the other, in no order."""
+class Latencies:
+    """Order latencies in seconds, before and during the import."""
 
     before: list[float] = field(factory=list)
     importing: list[float] = field(factory=list)
 
     def add(self, books: Books, began: float, started: float, ended: float) -> None:
-        """From `began` on nothing else happened; the job ran from `started` to `ended`."""
-        for answer in books.answers:
-            if began <= answer.began and answer.ended < started:
-                self.before.append(answer.ended - answer.began)
-            elif started <= answer.began and answer.ended < ended:
-                self.importing.append(answer.ended - answer.began)
+        """Add the latencies of one run: quiet from `began`, importing from `started` to `ended`."""
+        for result in books.results:
+            if began <= result.began and result.ended < started:
+                self.before.append(result.ended - result.began)
+            elif started <= result.began and result.ended < ended:
+                self.importing.append(result.ended - result.began)
 
     def compare(self, percent: int) -> dict[str, float]:
-        """What so many percent of the customers have waited at most, before and during it."""
+        """Return a latency percentile before and during the import, and the ratio of the two."""
         before, importing = (
             quantiles(waits, n=100, method="inclusive")[percent - 1]
             for waits in (self.before, self.importing)
@@ -144,9 +158,9 @@ class Waits:
         }
 
 
-async def import_at_night(options: argparse.Namespace, say: Say) -> Report:
+async def import_at_night(options: argparse.Namespace, log: Log) -> Report:
     notes = deliveries(options.lines)
-    books, waits = Books(dict.fromkeys(SKUS, UNITS)), Waits()
+    books, waits = Books(dict.fromkeys(SKUS, UNITS)), Latencies()
     reports = []
     async with run_servers(options, "nightly-import", books.problems) as servers:
         path = servers.directory / "deliveries.csv"
@@ -158,20 +172,20 @@ async def import_at_night(options: argparse.Namespace, say: Say) -> Report:
         ):
             for killed_at in (KILLED_AT, NEVER):
                 began = anyio.current_time()
-                await be_quiet(books, options)
+                await wait_quiet_period(books, options)
                 started = anyio.current_time()
                 reports.append(await run_job(servers, path, killed_at))
                 waits.add(books, began, started, anyio.current_time())
-                say("the job was killed" if reports[-1] is None else "the job is done")
+                log("the job was killed" if reports[-1] is None else "the job finished")
         statuses, digest = await books.close(servers, notes)
     median = waits.compare(50)
-    books.problems += judge(options, reports, median["ratio"])
+    books.problems += check(options, reports, median["ratio"])
     last = reports[-1]
     report = describe(statuses, digest, books.problems) | {
         "lines": options.lines,
         "from_the_killed_run": last.replayed if last else 0,
         "from_the_second_run": last.applied if last else 0,
-        "customers": len(books.answers),
+        "customers": len(books.results),
         "median_wait": median,
         "p99_wait": waits.compare(99),
         "terminals": options.terminals,
@@ -179,50 +193,54 @@ async def import_at_night(options: argparse.Namespace, say: Say) -> Report:
         "backend": options.backend,
         "loss": options.loss,
     }
-    show(report, say)
+    show(report, log)
     return report
 
 
-async def be_quiet(books: Books, options: argparse.Namespace) -> None:
-    """For some seconds, and until every till has had some customers meanwhile."""
-    enough = len(books.answers) + 3 * options.terminals
+async def wait_quiet_period(books: Books, options: argparse.Namespace) -> None:
+    """Wait for `--seconds`, and until the tills have averaged three more orders each."""
+    enough = len(books.results) + 3 * options.terminals
     await anyio.sleep(options.seconds)
     await wait_until(
-        lambda: len(books.answers) >= enough, PATIENCE_S, "there are no customers to measure"
+        lambda: len(books.results) >= enough, MAX_WAIT_S, "too few orders to measure latency"
     )
 
 
-def judge(
+def check(
     options: argparse.Namespace, reports: Sequence[ImportReport | None], ratio: float
 ) -> Iterator[str]:
-    """That every line is there once, the books have said already."""
+    """Yield problems with the two runs. `Books` checks that each line was applied once."""
     killed, done = reports
     if killed is not None:
-        yield "the first run has ended before it was killed"
+        yield "the first run finished before it was killed"
     if done is None or done.errors or done.applied + done.replayed != options.lines:
-        yield f"the second run has not done what was left: {done}"
+        yield f"the second run did not complete the import: {done}"
     elif not done.applied:
-        yield "all was under way when the first run was killed: give more --lines"
+        yield "the first run sent every line before it was killed; increase --lines"
     if ratio > options.slower:
-        yield f"while the import runs customers wait {ratio} times as long"
+        yield f"the import increased the median latency by a factor of {ratio}"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = make_parser("Import the night's deliveries while tills trade.", terminals=8)
+    parser = make_parser("Import deliveries while tills keep selling.", terminals=8)
     parser.add_argument(
-        "--lines", metavar="N", type=positive, default=20_000, help="in the file (20000)"
+        "--lines",
+        metavar="N",
+        type=positive,
+        default=20_000,
+        help="lines in the file (default: 20000)",
     )
     parser.add_argument(
-        "--seconds", type=seconds, default=3.0, help="of quiet before each of two runs (3)"
+        "--seconds", type=seconds, default=3.0, help="quiet period before each run (default: 3)"
     )
     parser.add_argument(
         "--slower",
         metavar="RATIO",
         type=seconds,
-        default=SLOWER,
-        help=f"how many times as long half of the customers may wait meanwhile ({SLOWER:g})",
+        default=MAX_SLOWDOWN,
+        help=f"maximum slowdown of the median order during the import (default: {MAX_SLOWDOWN:g})",
     )
-    return play(parser.parse_args(arguments), import_at_night)
+    return run_example(parser.parse_args(arguments), import_at_night)
 
 
 if __name__ == "__main__":

@@ -1,14 +1,17 @@
-"""A till that was offline posts its orders, twice, and each is there once.
+"""A till uploads its offline orders twice, and each order takes effect once.
 
     python examples/offline_till.py --json
 
-The till had no network and went on selling: it wrote its orders to a file. When it is back it posts
-the file, as one import in which each order is all or nothing; and as nobody there can tell whether
-that went well, it does so again. Some orders cannot be met any more: an article has run out, or
-nobody has heard of it. Their lines must be named, by their numbers in the file, and all others take
-effect, among the orders that other tills place at the same time. Judged are both reports, the
-ledger, and a plain replay of everything. The last thing printed with `--json` is one JSON object.
-Exit status: 0 all is well, 1 it is not, 2 wrong usage.
+While it was offline, the till kept selling and wrote its orders to a file. Back online, it uploads
+the file as one import in which each order is atomic. It cannot tell whether the upload succeeded,
+so it uploads the file again.
+
+Some orders can no longer be filled, because an item is sold out or unknown. The import must report
+their line numbers and apply all other orders, while other tills keep selling. The example checks
+both import reports, the ledger, and a replay of all orders.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -23,46 +26,46 @@ from random import Random
 
 from attrs import define, field
 from books import Books
-from stage import Report, Say, describe, make_parser, play, positive, run_servers, show
+from stage import Log, Report, describe, make_parser, positive, run_example, run_servers, show
 from trading import open_shop, trading
 
 from distinv.model import ImportReport
 from distinv.testing.processes import ServerProcesses
 
-SHELF = tuple(f"ARTICLE-{number}" for number in range(1, 201))
+SHELF = tuple(f"ITEM-{number}" for number in range(1, 201))
 OPENING = dict.fromkeys(SHELF, 1_000_000) | {"RUNS-OUT": 15}
-UNHEARD_OF = "UNHEARD-OF"
+UNKNOWN_SKU = "UNHEARD-OF"
 TILL_PAUSE_S = 0.02
 
 
 @define(eq=False)
 class Queue:
-    """What the till has written down, and what must become of it."""
+    """The till's offline orders and their expected outcomes."""
 
     rows: list[tuple[str, str, int]] = field(factory=list)
-    """Reference, sku and quantity; several rows are an order."""
+    """Rows of (reference, SKU, quantity). Rows with the same reference form one order."""
     sold: dict[str, dict[str, int]] = field(factory=dict)
-    """What is to change in the stock, by reference and sku."""
-    lost: list[int] = field(factory=list)
-    """The lines of the file that cannot be met, with all others of their order."""
+    """Expected stock changes, by reference and SKU."""
+    unfillable: list[int] = field(factory=list)
+    """Line numbers of all orders that cannot be filled."""
 
     @classmethod
     def fill(cls, orders: int) -> Queue:
-        """Every 25th order wants what runs out, or what there is not."""
+        """Generate orders. Every 25th includes a scarce or unknown item."""
         queue, random, left = cls(), Random(orders), dict(OPENING)
         for number in range(1, orders + 1):
             skus = random.sample(SHELF, random.randint(1, 5))
             if number % 25 == 0:
-                skus.insert(random.randint(0, len(skus)), random.choice(("RUNS-OUT", UNHEARD_OF)))
+                skus.insert(random.randint(0, len(skus)), random.choice(("RUNS-OUT", UNKNOWN_SKU)))
             lines = {sku: random.randint(1, 6) for sku in skus}
             queue._add(f"parked-{number}", lines, left)
         return queue
 
     def _add(self, reference: str, lines: dict[str, int], left: dict[str, int]) -> None:
-        first = len(self.rows) + 2  # behind the header
+        first = len(self.rows) + 2  # Line 1 is the header.
         self.rows += [(reference, sku, quantity) for sku, quantity in lines.items()]
         if any(quantity > left.get(sku, 0) for sku, quantity in lines.items()):
-            self.lost += range(first, first + len(lines))
+            self.unfillable += range(first, first + len(lines))
             return
         self.sold[reference] = {sku: -quantity for sku, quantity in lines.items()}
         for sku, quantity in lines.items():
@@ -75,22 +78,25 @@ class Queue:
             table.writerows(self.rows)
 
 
-async def come_back(options: argparse.Namespace, say: Say) -> Report:
+async def upload_offline_orders(options: argparse.Namespace, log: Log) -> Report:
     queue, books = Queue.fill(options.orders), Books(OPENING)
     async with run_servers(options, "offline-till", books.problems) as servers:
         async with servers.client("manager") as manager:
             await open_shop(manager, dict.fromkeys(OPENING, ""), OPENING)
-        say(f"{options.terminals} tills trade; another one was offline for {options.orders} orders")
+        log(f"{options.terminals} tills are selling; another has {options.orders} offline orders")
         async with trading(
             servers, books, SHELF, options.terminals, options.timeout, pause_s=TILL_PAUSE_S
         ):
-            reports = [await post(servers, queue, options.timeout) for _ in ("first", "again")]
+            reports = [await upload(servers, queue, options.timeout) for _ in ("first", "again")]
         statuses, digest = await books.close(servers, queue.sold)
     for each in reports:
-        say(f"{each.applied} lines applied, {each.replayed} known already, {each.refused} refused")
+        log(
+            f"{each.applied} lines applied, {each.replayed} already applied, {each.refused} "
+            "rejected"
+        )
     for error in reports[0].errors[:5]:
-        say(f"line {error.line}: {error.message}")
-    books.problems += judge(queue, *reports)
+        log(f"line {error.line}: {error.message}")
+    books.problems += check(queue, *reports)
     report = describe(statuses, digest, books.problems) | {
         "parked_orders": options.orders,
         "met": len(queue.sold),
@@ -98,18 +104,18 @@ async def come_back(options: argparse.Namespace, say: Say) -> Report:
         "applied": [each.applied for each in reports],
         "replayed": [each.replayed for each in reports],
         "refused_lines": [error.line for error in reports[0].errors],
-        "orders_meanwhile": len(books.answers),
+        "orders_meanwhile": len(books.results),
         "terminals": options.terminals,
         "election": options.election,
         "backend": options.backend,
         "loss": options.loss,
     }
-    show(report, say)
+    show(report, log)
     return report
 
 
-async def post(servers: ServerProcesses, queue: Queue, timeout: float | None) -> ImportReport:
-    """What the till does when it has a network again. The id makes it the same import each time."""
+async def upload(servers: ServerProcesses, queue: Queue, timeout: float | None) -> ImportReport:
+    """Upload the offline orders. The fixed `import_id` makes repeating the upload safe."""
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory, "parked.csv")
         queue.write(path)
@@ -119,23 +125,25 @@ async def post(servers: ServerProcesses, queue: Queue, timeout: float | None) ->
             )
 
 
-def judge(queue: Queue, first: ImportReport, again: ImportReport) -> Iterator[str]:
-    """Everything that can be met took effect the first time; the rest was named both times."""
-    met = len(queue.rows) - len(queue.lost)
+def check(queue: Queue, first: ImportReport, again: ImportReport) -> Iterator[str]:
+    """Yield problems unless valid lines were applied once and the rest were reported twice."""
+    met = len(queue.rows) - len(queue.unfillable)
     if (first.applied, first.replayed, again.applied, again.replayed) != (met, 0, 0, met):
-        yield f"{met} lines were to be applied once: {first.applied}, then {again.applied} were"
+        yield (
+            f"expected to apply {met} lines once, but applied {first.applied}, then {again.applied}"
+        )
     for report in (first, again):
-        named = [error.line for error in report.errors]  # the first thousand
-        if report.refused != len(queue.lost) or named != queue.lost[: len(named)]:
-            yield "the lines that were refused are not those that cannot be met"
+        named = [error.line for error in report.errors]  # A report lists at most 1,000 errors.
+        if report.refused != len(queue.unfillable) or named != queue.unfillable[: len(named)]:
+            yield "the rejected lines differ from the lines that cannot be filled"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = make_parser("A till that was offline posts its orders, twice.", terminals=4)
+    parser = make_parser("Upload a till's offline orders twice.", terminals=4)
     parser.add_argument(
-        "--orders", metavar="N", type=positive, default=500, help="in its file (500)"
+        "--orders", metavar="N", type=positive, default=500, help="offline orders (default: 500)"
     )
-    return play(parser.parse_args(arguments), come_back)
+    return run_example(parser.parse_args(arguments), upload_offline_orders)
 
 
 if __name__ == "__main__":

@@ -1,19 +1,25 @@
-"""A month of a real shop: replay its invoices from concurrent tills, killing leaders meanwhile.
+"""Replay a month of a real shop's invoices from concurrent tills while killing leaders.
 
     python examples/online_retail.py FILE --servers 3 --terminals 20 --kill-leader 5 --json
 
-FILE has the form of the "Online Retail" data set, see `retail_data.py`; `--sample N` writes one
-with N invoices there first. The example starts servers of its own, receives the opening stock,
-and sends every invoice as one command from one of the terminals. Spread over the run it kills
-the leader with SIGKILL and starts it again. Then it judges: every invoice was answered once, as
-a plain replay in seq order says; every server has the digest of a plain sum over the file; the
-ledger has one seq for each reference, with the invoice's lines.
+FILE must be in the format of the "Online Retail" data set (see `retail_data.py`). With `--sample
+N`, the example first generates FILE with N invoices.
 
-The opening stock `gross` is what each sku loses in all, so that nothing is refused, whatever the
-order; a number opens each sku that loses anything with that. `--keys` sends the invoice's number
-as the idempotency key; without it the client's session alone sees to it that nothing is done
-twice. The last thing printed with `--json` is one JSON object. Exit status: 0 all is well, 1 it
-is not, 2 wrong usage.
+The example starts its own servers, receives the opening stock, and sends each invoice as one
+command from one of the terminals. At even intervals it kills the leader with SIGKILL and restarts
+it. It then checks that:
+
+- Every invoice has exactly one result, which matches a replay in seq order.
+- Every server has the digest obtained by summing the file.
+- The ledger has each reference at a single seq, with the invoice's lines.
+
+With `--opening gross`, each SKU starts with its total outflow, so no invoice is rejected in any
+order of execution. With `--opening N`, each SKU that has an outflow starts with N units. `--keys`
+sends the invoice number as the idempotency key; without it, the client's session alone prevents
+duplicates.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -28,28 +34,38 @@ import anyio
 import retail_data
 from attrs import define, field
 from books import Books, digest_of
-from stage import Report, Say, WrongUsage, describe, make_parser, play, positive, run_servers, show
+from stage import (
+    Log,
+    Report,
+    UsageError,
+    describe,
+    make_parser,
+    positive,
+    run_example,
+    run_servers,
+    show,
+)
 from trading import open_shop
 
 from distinv.testing.processes import ServerProcesses
 
-SERVERS_TO_GO_ON = 3
-"""With fewer a killed leader has no successor."""
+MIN_SERVERS_FOR_FAILOVER = 3
+"""Smallest cluster that can elect a new leader while the old one is down."""
 
 
-async def replay(options: argparse.Namespace, say: Say) -> Report:
+async def replay(options: argparse.Namespace, log: Log) -> Report:
     books, names = read(options)
-    say(f"{len(books.movements)} invoices move the stock of {len(names)} skus")
+    log(f"read {len(books.movements)} invoices for {len(names)} SKUs")
     async with run_servers(options, "online-retail", books.problems) as servers:
-        say(f"{options.servers} servers have found each other")
+        log(f"{options.servers} servers are ready")
         async with servers.client("stockroom") as inventory:
             await open_shop(inventory, names, books.opening)
-        say(f"the shop is open; replaying from {options.terminals} terminals")
-        killer = Killer.spread(servers, say, options.kill_leader, len(books.movements))
+        log(f"the shop is open; replaying from {options.terminals} terminals")
+        killer = Killer.spread(servers, log, options.kill_leader, len(books.movements))
         began = time.perf_counter()
         await sell(servers, books, killer, options)
         seconds = time.perf_counter() - began
-        say("all invoices are answered; looking into the books")
+        log("all invoices are processed; checking the results")
         await servers.wait_ready()
         statuses = await servers.wait_converged()
         digest = digest_of(books.replay())
@@ -66,38 +82,40 @@ async def replay(options: argparse.Namespace, say: Say) -> Report:
         "sales": accepted["purchase"],
         "returns": accepted["receive"],
         "adjustments": accepted["adjust"],
-        "refused": books.refused,
+        "refused": books.rejected,
         "references": references,
         "leader_kills": killer.kills,
         "unknown_resolved": books.unknown_resolved,
-        "write_gap_ms_max": round(books.watch.gap_s * 1_000, 1),
+        "write_gap_ms_max": round(books.stopwatch.gap_s * 1_000, 1),
         "seconds": round(seconds, 3),
         "terminals": options.terminals,
         "election": options.election,
         "backend": options.backend,
         "loss": options.loss,
     }
-    show(report, say)
+    show(report, log)
     return report
 
 
 def read(options: argparse.Namespace) -> tuple[Books, Mapping[str, str]]:
-    """The commands of the file, the opening stock, and a name for each sku."""
+    """Return the books, holding the file's commands and opening stock, and each SKU's name."""
     try:
         if options.sample:
             if options.file.exists():
-                raise WrongUsage(f"{options.file} exists: give a new name for the sample")
+                raise UsageError(
+                    f"{options.file} already exists; choose another name for the sample"
+                )
             retail_data.generate(options.file, invoice_count=options.sample)
         lines = list(retail_data.read_lines(options.file))
     except (OSError, EOFError) as error:
-        raise WrongUsage(f"cannot read {options.file}: {error}") from error
+        raise UsageError(f"cannot read {options.file}: {error}") from error
     except (KeyError, ValueError) as error:
-        raise WrongUsage(
-            f"{options.file} is not of the form of the Online Retail data set: {error!r}"
+        raise UsageError(
+            f"{options.file} is not in the format of the Online Retail data set: {error!r}"
         ) from error
     movements = retail_data.movements(lines)
     if not movements:
-        raise WrongUsage(f"{options.file} has no invoice that moves stock")
+        raise UsageError(f"{options.file} has no invoice that moves stock")
     opening = retail_data.opening_stock(movements)
     if options.opening != "gross":
         opening = dict.fromkeys(opening, int(options.opening))
@@ -107,13 +125,13 @@ def read(options: argparse.Namespace) -> tuple[Books, Mapping[str, str]]:
 async def sell(
     servers: ServerProcesses, books: Books, killer: Killer, options: argparse.Namespace
 ) -> None:
-    """Every terminal takes the next invoice, until there are none."""
+    """Send all invoices from concurrent terminals."""
     waiting = enumerate(books.movements.values())
 
     async def terminal(number: int) -> None:
         async with servers.client(f"till-{number}", timeout=options.timeout) as inventory:
-            for place, movement in waiting:
-                await killer.comes_to(place)
+            for index, movement in waiting:
+                await killer.trigger_if_due(index)
                 key = movement.reference if options.keys else None
                 await books.order(inventory, number, movement, key=key)
 
@@ -124,60 +142,62 @@ async def sell(
 
 
 @define(eq=False)
-class Attempt:
-    """One attempt on a leader. The sale waits for the killer, never the other way round."""
+class PlannedKill:
+    """One planned kill of the leader. The terminals wait until the killer is ready for it."""
 
-    place: int
-    """Of the invoice during which it happens."""
+    index: int
+    """Index of the invoice that triggers the kill."""
     ready: anyio.Event = field(factory=anyio.Event)
     now: anyio.Event = field(factory=anyio.Event)
 
 
 @define(eq=False)
 class Killer:
-    """Kills the leader with SIGKILL while orders are under way, and starts it again."""
+    """Kills the leader with SIGKILL while orders are in flight, then restarts it."""
 
     servers: ServerProcesses
-    say: Say
-    attempts: list[Attempt]
+    log: Log
+    planned: list[PlannedKill]
     kills: int = 0
 
     @classmethod
-    def spread(cls, servers: ServerProcesses, say: Say, count: int, invoices: int) -> Killer:
-        """`count` attempts, evenly spread over the invoices."""
-        places = (invoices * number // (count + 1) for number in range(1, count + 1))
-        return cls(servers, say, [Attempt(place) for place in places])
+    def spread(cls, servers: ServerProcesses, log: Log, count: int, invoices: int) -> Killer:
+        """Plan `count` kills, spread evenly over the invoices."""
+        indexes = (invoices * number // (count + 1) for number in range(1, count + 1))
+        return cls(servers, log, [PlannedKill(index) for index in indexes])
 
-    async def comes_to(self, place: int) -> None:
-        """The sale has come to this invoice: it goes on when the killer is ready for it."""
-        for attempt in self.attempts:
-            if attempt.place > place:
+    async def trigger_if_due(self, index: int) -> None:
+        """Trigger any kill that is due at this invoice, first waiting for the killer to be
+        ready.
+        """
+        for kill in self.planned:
+            if kill.index > index:
                 return
-            await attempt.ready.wait()
-            attempt.now.set()
+            await kill.ready.wait()
+            kill.now.set()
 
     async def run(self) -> None:
-        for attempt in self.attempts:
+        for kill in self.planned:
             leader = await self.servers.leader()
-            attempt.ready.set()
-            await attempt.now.wait()
+            kill.ready.set()
+            await kill.now.wait()
             await leader.kill()
             self.kills += 1
-            self.say(f"invoice {attempt.place}: {leader.name}, the leader, was killed")
-            if len(self.servers.servers) >= SERVERS_TO_GO_ON:
+            self.log(f"invoice {kill.index}: killed the leader {leader.name}")
+            if len(self.servers.servers) >= MIN_SERVERS_FOR_FAILOVER:
                 successor = await self.servers.leader()
-                self.say(f"{successor.name} leads; starting {leader.name} again")
+                self.log(f"the new leader is {successor.name}; restarting {leader.name}")
             await leader.start()
 
 
 def check_sum(books: Books, digest: str) -> None:
-    """Nothing is refused with this opening stock, so the order does not matter: add up."""
+    """Check the digest against a plain sum, which is valid when no invoice can be rejected."""
     stock = dict(books.opening)
     for movement in books.movements.values():
         for sku, quantity in movement.effect().items():
             stock[sku] = stock.get(sku, 0) + quantity
     if digest_of(stock) != digest:
-        books.problems.append(f"the file adds up to the digest {digest_of(stock)}, not {digest}")
+        books.problems.append(f"summing the file gives digest {digest_of(stock)}, not {digest}")
 
 
 def count(text: str) -> int:
@@ -190,18 +210,30 @@ def opening_stock(text: str) -> str:
 
 def main() -> int:
     parser = make_parser("Replay a shop's invoices from concurrent tills.", terminals=20)
-    parser.add_argument("file", metavar="FILE", type=Path, help="the invoices, CSV, also gzipped")
     parser.add_argument(
-        "--kill-leader", metavar="K", type=count, default=0, help="how many times (0)"
+        "file", metavar="FILE", type=Path, help="CSV file of invoices, optionally gzipped"
     )
     parser.add_argument(
-        "--opening", metavar="STOCK", type=opening_stock, default="gross", help="gross, or a number"
+        "--kill-leader",
+        metavar="K",
+        type=count,
+        default=0,
+        help="number of leader kills (default: 0)",
     )
-    parser.add_argument("--keys", action="store_true", help="send each invoice with its key")
     parser.add_argument(
-        "--sample", metavar="N", type=positive, help="first write FILE, with N invoices made up"
+        "--opening",
+        metavar="STOCK",
+        type=opening_stock,
+        default="gross",
+        help="opening units per SKU, or 'gross' for its total outflow (default: gross)",
     )
-    return play(parser.parse_args(), replay)
+    parser.add_argument(
+        "--keys", action="store_true", help="use invoice numbers as idempotency keys"
+    )
+    parser.add_argument(
+        "--sample", metavar="N", type=positive, help="first generate FILE with N random invoices"
+    )
+    return run_example(parser.parse_args(), replay)
 
 
 if __name__ == "__main__":

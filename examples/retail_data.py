@@ -1,21 +1,21 @@
-"""Turn the lines of a retailer's invoices into inventory commands.
+"""Convert a retailer's invoice lines to inventory commands.
 
-The input has the form of the UCI "Online Retail" data set (Chen, D. (2015), UCI Machine Learning
-Repository, CC BY 4.0): a CSV file, possibly gzipped, with the columns `InvoiceNo, StockCode,
-Description, Quantity, InvoiceDate, UnitPrice, CustomerID, Country`, one line per invoice line.
-`generate` makes a small file of that form out of a seed.
+The input is in the format of the UCI "Online Retail" data set (Chen, D. (2015), UCI Machine
+Learning Repository, CC BY 4.0): a CSV file, optionally gzipped, with one row per invoice line and
+the columns `InvoiceNo, StockCode, Description, Quantity, InvoiceDate, UnitPrice, CustomerID,
+Country`. `generate` creates a small file in this format from a seed.
 
 Each invoice becomes one movement:
 
-- lines of services (postage, fees, vouchers, …) are dropped, and with them invoices that have
-  nothing else; invoices `A…` (bad debts) are skipped;
-- an invoice `C…` is a return: `receive` with the reason `returned`;
-- one whose every line costs nothing and has no customer is an `adjust` by signed quantities
-  (negative is a write-off);
-- every other one is a `purchase`.
+- Lines for services (postage, fees, vouchers, …) are dropped, as are invoices with no other lines.
+  Invoices numbered `A…` (bad debts) are skipped.
+- An invoice numbered `C…` is a return, and becomes a `receive` with the reason `returned`.
+- An invoice with no prices and no customer becomes an `adjust` with signed quantities. A negative
+  quantity is a write-off.
+- Any other invoice becomes a `purchase`.
 
-A sku is the upper-cased stock code, lines of one sku are summed, and the reference is the
-invoice's number.
+The SKU is the stock code in upper case, lines with the same SKU are summed, and the reference is
+the invoice number.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ SERVICES = frozenset(
 class InvoiceLine:
     invoice: str
     code: str
-    """Upper-cased."""
+    """The stock code, in upper case."""
     description: str
     quantity: int
     free: bool
@@ -66,28 +66,28 @@ MovementKind: TypeAlias = Literal["purchase", "receive", "adjust", "reserve", "f
 
 @frozen
 class Movement:
-    """One command: call the inventory's method named `kind` with `lines` and `options`.
+    """One command, sent by calling the client method named `kind` with `lines` and `options`.
 
-    `fulfill` and `release` take the reservation instead, and `lines` are what it holds.
+    `fulfill` and `release` take a reservation instead; `lines` then holds the reservation's lines.
     """
 
     kind: MovementKind
     reference: str
     lines: dict[str, int]
-    """Quantities by sku, positive but for `adjust`."""
+    """Quantities by SKU. Only `adjust` allows negative quantities."""
     options: dict[str, Any] = field(factory=dict)
-    """The keyword arguments: reference, and where it is not the default, reason."""
+    """Keyword arguments for the call: `reference`, and `reason` if it is not the default."""
 
     def effect(self) -> dict[str, int]:
-        """What it does to the units on hand, by sku."""
+        """Return the change in units on hand, by SKU."""
         return self._times(_ON_HAND.get(self.kind, 0))
 
-    def set_aside(self) -> dict[str, int]:
-        """What it does to those of them that are reserved."""
+    def reserved_change(self) -> dict[str, int]:
+        """Return the change in reserved units, by SKU."""
         return self._times(_RESERVED.get(self.kind, 0))
 
     def outflow(self) -> dict[str, int]:
-        """What it takes out of stock."""
+        """Return the units removed from stock, by SKU."""
         return {sku: -delta for sku, delta in self.effect().items() if delta < 0}
 
     def _times(self, sign: int) -> dict[str, int]:
@@ -99,7 +99,7 @@ _RESERVED = {"reserve": 1, "fulfill": -1, "release": -1}
 
 
 def read_lines(path: str | os.PathLike[str]) -> Iterator[InvoiceLine]:
-    """The lines of a CSV file; one whose name ends in `.gz` is unpacked on the way."""
+    """Yield the invoice lines of a CSV file, decompressing it if its name ends in `.gz`."""
     with _open_text(Path(path)) as text:
         for row in csv.DictReader(text):
             yield InvoiceLine(
@@ -119,7 +119,7 @@ def _open_text(path: Path) -> IO[str]:
 
 
 def invoices(lines: Iterable[InvoiceLine]) -> dict[str, list[InvoiceLine]]:
-    """Lines by invoice, in the order of each invoice's first line."""
+    """Group lines by invoice, in order of first appearance."""
     grouped: dict[str, list[InvoiceLine]] = {}
     for line in lines:
         grouped.setdefault(line.invoice, []).append(line)
@@ -127,7 +127,7 @@ def invoices(lines: Iterable[InvoiceLine]) -> dict[str, list[InvoiceLine]]:
 
 
 def movement(lines: list[InvoiceLine]) -> Movement | None:
-    """What one invoice does to the stock; None when nothing."""
+    """Return the movement for one invoice, or None if the invoice does not affect stock."""
     reference = lines[0].invoice
     sums: dict[str, int] = {}
     for line in lines:
@@ -146,13 +146,13 @@ def movement(lines: list[InvoiceLine]) -> Movement | None:
 
 
 def movements(lines: Iterable[InvoiceLine]) -> list[Movement]:
-    """One movement per invoice that moves stock, in the order of the file."""
+    """Return one movement for each invoice that affects stock, in file order."""
     found = (movement(group) for group in invoices(lines).values())
     return [item for item in found if item is not None]
 
 
 def names(lines: Iterable[InvoiceLine]) -> dict[str, str]:
-    """A name for every stocked sku: its last description that is not empty."""
+    """Return a name for each stocked SKU, taken from its last non-empty description."""
     known: dict[str, str] = {}
     for line in lines:
         if not line.is_service:
@@ -161,7 +161,7 @@ def names(lines: Iterable[InvoiceLine]) -> dict[str, str]:
 
 
 def opening_stock(todo: Iterable[Movement]) -> dict[str, int]:
-    """Each sku's gross outflow: opened with it, nothing is refused, whatever the order."""
+    """Return each SKU's total outflow, which is enough stock for the movements in any order."""
     stock: dict[str, int] = {}
     for item in todo:
         for sku, quantity in item.outflow().items():
@@ -169,7 +169,7 @@ def opening_stock(todo: Iterable[Movement]) -> dict[str, int]:
     return stock
 
 
-# --- a sample of the same form ----------------------------------------------------------------
+# --- Sample data ------------------------------------------------------------------------------
 
 _WORDS = ("HEART", "LANTERN", "CAFÉ", "TEA", "HOLDER", "UNION JACK", "PAPER", "CAKE", "BÜRO", "SET")
 
@@ -177,7 +177,7 @@ _WORDS = ("HEART", "LANTERN", "CAFÉ", "TEA", "HOLDER", "UNION JACK", "PAPER", "
 def generate(
     path: str | os.PathLike[str], *, seed: int = 0, invoice_count: int = 200, sku_count: int = 60
 ) -> None:
-    """Write a CSV file with the oddities of the real one; the same seed makes the same file."""
+    """Write a sample CSV file with the quirks of the real data set, determined by `seed`."""
     random = Random(seed)
     codes = [_code(random, number) for number in range(sku_count)]
     with Path(path).open("w", encoding="utf-8", newline="") as file:
@@ -188,7 +188,7 @@ def generate(
 
 
 def _code(random: Random, number: int) -> str:
-    """Numbers, some with a letter; every sixth differs from the one before by that alone."""
+    """Return a stock code. Every sixth code shares its digits with the previous code."""
     base = 20_000 + 7 * (number - (number % 6 == 5))
     return f"{base}{random.choice('AB') if number % 6 in (4, 5) else ''}"
 

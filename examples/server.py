@@ -1,14 +1,16 @@
-"""A server: the reference node.
+"""The reference server.
 
-Type each line in a terminal of its own, and the three find each other::
+Run each command in a separate terminal. The three servers discover each other automatically::
 
     python examples/server.py shop data/node-1
     python examples/server.py shop data/node-2
     python examples/server.py shop data/node-3
 
-Ctrl-C hands leadership over and stops. `till.py` beside this file is a client for them. The last
-thing printed with `--json` is one JSON object, after the stop. Exit status: 0 stopped, 1 failed,
-2 wrong usage.
+On Ctrl-C, a server transfers leadership if it is the leader, then stops. `till.py` is a matching
+client.
+
+With `--json`, the server prints a JSON report after it stops. Exit status: 0 after a clean stop, 1
+on failure, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from distinv.errors import ConfigError, DistinvError, PluginError, StorageError
 
 
 async def serve(options: argparse.Namespace) -> None:
-    """Take part until a signal comes. Raises StorageError when the disk fails."""
+    """Run the server until SIGINT or SIGTERM. Raise StorageError if the disk fails."""
     failure = None
     cluster = Cluster(
         options.cluster,
@@ -54,7 +56,7 @@ async def stop_on_signal(cluster: Cluster) -> None:
 
 
 def report(data: Path) -> dict[str, object]:
-    """What the stopped server left on its disk."""
+    """Return a report on the store of the stopped server."""
     with InventoryStore(data / "store.sqlite3") as store:
         digest = store.digest()
     server = {"name": data.resolve().name, "seq": digest.seq, "digest": digest.value}
@@ -63,13 +65,24 @@ def report(data: Path) -> dict[str, object]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Run one server of a cluster.")
-    parser.add_argument("cluster", help="the cluster's name")
-    parser.add_argument("data", type=Path, help="the directory with all that it must keep")
-    parser.add_argument("--expect", metavar="N", type=int, default=3, help="servers at birth (3)")
-    parser.add_argument("--election", metavar="NAME", default="bully", help="bully, ring, …")
-    parser.add_argument("--key", metavar="FILE", help="the cluster key (`distinv keygen`)")
+    parser.add_argument("cluster", help="cluster name")
+    parser.add_argument("data", type=Path, help="data directory")
+    parser.add_argument(
+        "--expect",
+        metavar="N",
+        type=int,
+        default=3,
+        help="servers needed to bootstrap the cluster (default: 3)",
+    )
+    parser.add_argument(
+        "--election",
+        metavar="NAME",
+        default="bully",
+        help="election algorithm, such as bully or ring (default: bully)",
+    )
+    parser.add_argument("--key", metavar="FILE", help="cluster key file from `distinv keygen`")
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
-    parser.add_argument("--json", action="store_true", help="print one JSON object at the end")
+    parser.add_argument("--json", action="store_true", help="print a JSON report at the end")
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)-7s %(message)s")
     try:

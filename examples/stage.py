@@ -1,8 +1,8 @@
-"""What the examples that start servers of their own have in common: options, faces, the end.
+"""Shared options, server startup and reporting for the examples that start their own servers.
 
-`play` runs an example and turns whatever happens into one report, one clear line for each
-problem, and an exit status: 0 when the verdict is "ok", 1 when it is not, 2 for wrong usage.
-`run_servers` starts the servers, and when the example is over looks at what they leave on disk.
+`run_example` runs an example, prints its report and one line per problem, and returns the exit
+status: 0 if the verdict is "ok", 1 if it is not, 2 for a usage error. `run_servers` starts the
+servers and verifies their data directories when the example has finished.
 """
 
 from __future__ import annotations
@@ -27,68 +27,75 @@ from distinv.testing.processes import ServerProcess, ServerProcesses, ServerStat
 from distinv.transport.faulty import Cuts
 from distinv.wire.messages import StatusReply
 
-Say: TypeAlias = Callable[[str], None]
+Log: TypeAlias = Callable[[str], None]
 Report: TypeAlias = dict[str, Any]
 
 PROBLEMS_SHOWN = 20
 
 
-class WrongUsage(Exception):
-    """The arguments cannot be played; the message says what to give instead."""
+class UsageError(Exception):
+    """The command-line arguments are invalid. The message says how to correct them."""
 
 
 def make_parser(description: str, *, terminals: int) -> argparse.ArgumentParser:
-    """A parser with the options that all such examples take."""
+    """Return a parser with the options that the examples share."""
     parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("--servers", metavar="N", type=positive, default=3, help="how many (3)")
+    parser.add_argument(
+        "--servers", metavar="N", type=positive, default=3, help="number of servers (default: 3)"
+    )
     parser.add_argument(
         "--terminals",
         metavar="T",
         type=positive,
         default=terminals,
-        help=f"concurrent tills, each with a client of its own ({terminals})",
+        help=f"number of concurrent tills, each with its own client (default: {terminals})",
     )
-    parser.add_argument("--election", metavar="NAME", default="bully", help="bully, ring, …")
+    parser.add_argument(
+        "--election",
+        metavar="NAME",
+        default="bully",
+        help="election algorithm, such as bully or ring (default: bully)",
+    )
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
     parser.add_argument(
         "--loss",
         metavar="P",
         type=probability,
         default=0.0,
-        help="drop each datagram of every server and client with this probability (0)",
+        help="probability that a server or client drops a datagram (default: 0)",
     )
     parser.add_argument(
         "--timeout",
         metavar="SECONDS",
         type=seconds,
-        help="how long one call of a terminal may take (10); a short one makes unknown outcomes",
+        help="timeout of each call; a short one causes unknown outcomes (default: 10)",
     )
-    parser.add_argument("--seed", metavar="N", type=int, help="makes --loss reproducible")
+    parser.add_argument("--seed", metavar="N", type=int, help="random seed for --loss")
     parser.add_argument(
         "--directory", metavar="DIR", help="keep the servers' data and logs in this directory"
     )
-    parser.add_argument("--json", action="store_true", help="print one JSON object at the end")
+    parser.add_argument("--json", action="store_true", help="print a JSON report at the end")
     return parser
 
 
 def positive(text: str) -> int:
     number = int(text)
     if number < 1:
-        raise argparse.ArgumentTypeError("give a number of at least 1")
+        raise argparse.ArgumentTypeError("must be at least 1")
     return number
 
 
 def probability(text: str) -> float:
     number = float(text)
     if not 0 <= number < 1:
-        raise argparse.ArgumentTypeError("a probability is at least 0 and below 1")
+        raise argparse.ArgumentTypeError("must be at least 0 and less than 1")
     return number
 
 
 def seconds(text: str) -> float:
     number = float(text)
     if not 0 < number < 1e6:
-        raise argparse.ArgumentTypeError("give a number above 0")
+        raise argparse.ArgumentTypeError("must be greater than 0 and less than 1000000")
     return number
 
 
@@ -101,11 +108,12 @@ async def run_servers(
     count: int | None = None,
     expect: int | None = 0,
 ) -> AsyncIterator[ServerProcesses]:
-    """The servers the options ask for, or `count`, while the block runs. Raises PluginError.
+    """Run `count` servers, or `--servers` by default, for the duration of the block.
 
-    When it has ended well they are stopped, and what is wrong with their data joins `problems`.
+    If the block succeeds, stop the servers, verify their data and add any findings to `problems`.
+    Raise PluginError if the election is unknown.
     """
-    Plugins().election(options.election)  # before any process is started
+    Plugins().election(options.election)  # Fail early, before starting any process.
     async with ServerProcesses(
         count or options.servers,
         expect=expect,
@@ -118,22 +126,22 @@ async def run_servers(
     ) as servers:
         yield servers
         await servers.stop()
-        problems += await look_at_disks(server.data_dir for server in servers.servers)
+        problems += await verify_data_dirs(server.data_dir for server in servers.servers)
 
 
-async def look_at_disks(directories: Iterable[Path]) -> list[str]:
-    """Derive the stock in each server's directory from its own history again: what differs."""
+async def verify_data_dirs(directories: Iterable[Path]) -> list[str]:
+    """Verify each server's stock against its own history, and return the problems found."""
     problems = []
     for directory in directories:
         found = await anyio.to_thread.run_sync(verify, directory)
-        problems += [f"{directory.name}, on its disk: {text}" for text in found.problems]
+        problems += [f"data directory of {directory.name}: {text}" for text in found.problems]
     return problems
 
 
 def client_of(
     servers: ServerProcesses, reached: Collection[ServerProcess], name: str
 ) -> InventoryClient:
-    """A client whose cables to all servers but these are cut."""
+    """Return a client that can reach only the given servers."""
     cuts = Cuts()
     for server in servers.running:
         if server not in reached and server.address is not None:
@@ -141,21 +149,21 @@ def client_of(
     return servers.client(name, cuts=cuts)
 
 
-def play(
-    options: argparse.Namespace, work: Callable[[argparse.Namespace, Say], Awaitable[Report]]
+def run_example(
+    options: argparse.Namespace, work: Callable[[argparse.Namespace, Log], Awaitable[Report]]
 ) -> int:
     """Run `work` on the chosen event loop, print its report, and return the exit status."""
-    say: Say = (lambda text: None) if options.json else _say
+    log: Log = (lambda text: None) if options.json else _print_now
     status = 1
     try:
-        report = anyio.run(_until_signal, partial(work, options, say), backend=options.backend)
+        report = anyio.run(_until_signal, partial(work, options, log), backend=options.backend)
         if isinstance(report, int):
             return 128 + report
-    except (DistinvError, WrongUsage, BaseExceptionGroup) as error:
-        problem = _only(error)
-        if not isinstance(problem, DistinvError | WrongUsage):
+    except (DistinvError, UsageError, BaseExceptionGroup) as error:
+        problem = _unwrap(error)
+        if not isinstance(problem, DistinvError | UsageError):
             raise
-        if isinstance(problem, ConfigError | PluginError | WrongUsage):
+        if isinstance(problem, ConfigError | PluginError | UsageError):
             status = 2
         report = {"verdict": "failed", "problems": [str(problem)]}
     else:
@@ -170,7 +178,7 @@ def play(
 
 
 async def _until_signal(work: Callable[[], Awaitable[Report]]) -> Report | int:
-    """The report; or the signal, polite or Ctrl-C, that ended it and all servers before."""
+    """Run `work` and return its report, or the signal number if SIGINT or SIGTERM cancels it."""
     ended_by: list[int] = []
 
     async def cancel_on_signal(scope: anyio.CancelScope) -> None:
@@ -187,12 +195,12 @@ async def _until_signal(work: Callable[[], Awaitable[Report]]) -> Report | int:
     return report or ended_by[0]
 
 
-def _say(text: str) -> None:
+def _print_now(text: str) -> None:
     print(text, flush=True)
 
 
-def _only(error: BaseException) -> BaseException:
-    """What is in a group of one, or the first of distinv's own errors in a larger one."""
+def _unwrap(error: BaseException) -> BaseException:
+    """Unwrap an exception group to its first DistinvError, or else to its first exception."""
     while isinstance(error, BaseExceptionGroup):
         own = error.subgroup(DistinvError)
         error = (own or error).exceptions[0]
@@ -202,7 +210,7 @@ def _only(error: BaseException) -> BaseException:
 def describe(
     statuses: Iterable[ServerStatus | StatusReply], digest: str, problems: list[str]
 ) -> Report:
-    """The beginning of every report."""
+    """Return the fields that all reports share."""
     hidden = len(problems) - PROBLEMS_SHOWN
     return {
         "verdict": "wrong" if problems else "ok",
@@ -215,11 +223,11 @@ def describe(
     }
 
 
-def show(report: Report, say: Say) -> None:
-    """The report for people: the servers as a table, then the counts."""
-    say(f"{'server':<12}{'role':<12}{'seq':>8}  digest")
+def show(report: Report, log: Log) -> None:
+    """Print a report as text: a table of the servers, then the remaining fields."""
+    log(f"{'server':<12}{'role':<12}{'seq':>8}  digest")
     for each in report["servers"]:
-        say(f"{each['name']:<12}{each['role']:<12}{each['seq']:>8}  {each['digest']}")
+        log(f"{each['name']:<12}{each['role']:<12}{each['seq']:>8}  {each['digest']}")
     for name, value in report.items():
         if name not in ("verdict", "problems", "servers"):
-            say(f"{name.replace('_', ' '):<20}{value}")
+            log(f"{name.replace('_', ' '):<20}{value}")

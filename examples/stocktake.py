@@ -1,15 +1,18 @@
-"""A stocktake while the shop is open: what is sold meanwhile stays sold.
+"""A stocktake runs while the shop is open, without losing any concurrent sale.
 
     python examples/stocktake.py --json
 
-Of 2,752 articles 200 are not on the shelves as the books say. People count shelf after shelf while
-the tills go on; what a customer takes or brings back in that moment they count again. Then the
-differences are applied. Judged are: exactly the planted differences were found, in the end the
-books say what is on the shelves, and no order was refused, or failed, because of the count.
+For 200 of 2,752 items, the stock on the shelves differs from the recorded stock. Staff count shelf
+by shelf while the tills keep selling, and recount any item that is sold or returned while they
+count it. The differences are then applied. The example checks that exactly the injected differences
+are found, that the recorded stock ends up matching the shelves, and that the stocktake causes no
+order to fail or be rejected.
 
-Somebody keeps a copy of all levels by watching the changes, is cut off half-way, and goes on from
-the last token, at another server: the copy must be the cluster's to the unit. The last thing
-printed with `--json` is one JSON object. Exit status: 0 all is well, 1 it is not, 2 wrong usage.
+Meanwhile, a watcher keeps a copy of all levels. It is disconnected halfway through and later
+resumes from its last token on another server. Its copy must match the cluster exactly.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -24,7 +27,17 @@ import anyio
 from attrs import define, field
 from books import Books
 from retail_data import Movement
-from stage import Report, Say, client_of, describe, make_parser, play, positive, run_servers, show
+from stage import (
+    Log,
+    Report,
+    client_of,
+    describe,
+    make_parser,
+    positive,
+    run_example,
+    run_servers,
+    show,
+)
 from trading import batches, open_shop, trading
 
 from distinv import InventoryClient, Level
@@ -33,48 +46,48 @@ from distinv.testing.processes import ServerProcesses
 
 STOCKTAKE = "stocktake"
 UNITS = 100
-"""Of each article, by the books."""
+"""Recorded opening stock of each item."""
 SHELF = 50
-"""Articles that are counted at a time."""
+"""Number of items counted at a time."""
 TILL_PAUSE_S = 0.01
-PATIENCE_S = 60.0
+MAX_WAIT_S = 60.0
 
 
 @define(eq=False)
 class Shelves:
-    """The goods themselves, whatever the books say; customers take some and bring some back."""
+    """The physical stock, which changes as customers buy and return items."""
 
     books: Books
     units: dict[str, int]
     counted_again: int = 0
     _seen: int = 0
-    """Answers of the tills that are in `units`."""
+    """Number of order results already applied to `units`."""
 
-    def look(self) -> dict[str, int]:
-        """What is there now."""
-        for answer in islice(self.books.answers, self._seen, None):
-            if answer.settled.accepted:
-                for sku, delta in self.books.movements[answer.reference].effect().items():
+    def current(self) -> dict[str, int]:
+        """Return the units currently on the shelves, by SKU."""
+        for result in islice(self.books.results, self._seen, None):
+            if result.settled.accepted:
+                for sku, delta in self.books.movements[result.reference].effect().items():
                     self.units[sku] += delta
-        self._seen = len(self.books.answers)
+        self._seen = len(self.books.results)
         return self.units
 
     def touched(self, since: int) -> set[str]:
-        """What customers have in their hands, or have had since so many of them had come."""
-        served = {answer.reference for answer in self.books.answers}
+        """Return the SKUs of pending orders and of all orders from index `since` onward."""
+        served = {result.reference for result in self.books.results}
         return {
             sku
-            for place, order in enumerate(self.books.movements.values())
-            if place >= since or order.reference not in served
+            for index, order in enumerate(self.books.movements.values())
+            if index >= since or order.reference not in served
             for sku in order.lines
         }
 
     async def count(self, inventory: InventoryClient, count: Count, skus: Sequence[str]) -> None:
-        """Count and record; nobody is kept from buying, so some is to be counted again."""
+        """Count the SKUs and record the results, recounting any that customers touch meanwhile."""
         while skus:
             customers = len(self.books.movements)
             touched = self.touched(customers)
-            units = self.look()
+            units = self.current()
             if counted := {sku: units[sku] for sku in skus if sku not in touched}:
                 await inventory.record_count(count, counted)
             else:
@@ -90,17 +103,17 @@ def counts_of(level: Level | ChangeLine) -> tuple[int, int, int]:
 
 @define(eq=False)
 class Copy:
-    """All levels, as somebody knows them who read them once and has watched since."""
+    """A local copy of all levels, read once and then kept current by a watch."""
 
     levels: dict[str, tuple[int, int, int]] = field(factory=dict)
-    """On hand, reserved and committed, by sku."""
+    """Units on hand, reserved and committed, by SKU."""
     after: str | int = 0
-    """A seq, then the token of the last change."""
+    """Position to resume from: initially a seq, then the token of the last change."""
     server: str = ""
-    """Who has told the last of it."""
+    """Name of the server that the last watch was connected to."""
 
     async def read(self, inventory: InventoryClient) -> None:
-        """Pages are of different moments: what changed since the first will be watched."""
+        """Read all levels. Pages may differ in seq, so the watch starts at the first page's seq."""
         seqs = []
         async for level in inventory.iter_levels():
             self.levels[level.sku] = counts_of(level)
@@ -108,7 +121,7 @@ class Copy:
         self.after = seqs[0]
 
     async def follow(self, inventory: InventoryClient, until: int = sys.maxsize) -> None:
-        """Go on behind the last change, up to a seq."""
+        """Apply changes from the saved position until seq `until` is reached."""
         try:
             async for change in inventory.watch(after=self.after):
                 if isinstance(change, Change):
@@ -121,32 +134,32 @@ class Copy:
             self.server = next((each.name for each in inventory.servers if each.home), "")
 
 
-def plant(skus: Sequence[str], count: int) -> dict[str, int]:
-    """How many units more than in the books there are of some articles, or less."""
+def inject_differences(skus: Sequence[str], count: int) -> dict[str, int]:
+    """Choose `count` SKUs and a random difference between their physical and recorded stock."""
     random = Random(len(skus))
     chosen = random.sample(skus, min(count, len(skus)))
     return {sku: random.choice((-1, 1)) * random.randint(1, UNITS // 5) for sku in chosen}
 
 
-async def take_stock(options: argparse.Namespace, say: Say) -> Report:
-    skus = [f"ARTICLE-{number:04}" for number in range(1, options.articles + 1)]
-    planted = plant(skus, options.differences)
+async def take_stock(options: argparse.Namespace, log: Log) -> Report:
+    skus = [f"ITEM-{number:04}" for number in range(1, options.articles + 1)]
+    injected = inject_differences(skus, options.differences)
     books, copy = Books(dict.fromkeys(skus, UNITS)), Copy()
-    shelves = Shelves(books, {sku: UNITS + planted.get(sku, 0) for sku in skus})
+    shelves = Shelves(books, {sku: UNITS + injected.get(sku, 0) for sku in skus})
     async with (
         run_servers(options, "stocktake", books.problems) as servers,
-        servers.client("manager", timeout=PATIENCE_S) as manager,
+        servers.client("manager", timeout=MAX_WAIT_S) as manager,
     ):
         await open_shop(manager, dict.fromkeys(skus, ""), books.opening)
         async with trading(
             servers, books, skus, options.terminals, options.timeout, pause_s=TILL_PAUSE_S
         ):
-            say(f"the shop is open; counting {len(skus)} articles")
-            count, applied = await count_all(servers, manager, shelves, copy, say)
-        say("the tills have stopped; comparing shelves, books, and the copy")
-        units, cut_off_from = shelves.look(), copy.server
-        meanwhile = [each for each in books.answers if count.version < each.seq < applied.seq]
-        corrections = {sku: planted.get(sku, 0) for sku in skus}
+            log(f"the shop is open; counting {len(skus)} items")
+            count, applied = await count_all(servers, manager, shelves, copy, log)
+        log("the tills have stopped; comparing the shelves, the cluster and the watcher's copy")
+        units, cut_off_from = shelves.current(), copy.server
+        meanwhile = [each for each in books.results if count.version < each.seq < applied.seq]
+        corrections = {sku: injected.get(sku, 0) for sku in skus}
         books.enter(Movement("adjust", STOCKTAKE, corrections), applied)
         statuses, digest = await books.close(servers)
         others = [each for each in servers.running if each.name != cut_off_from]
@@ -155,13 +168,13 @@ async def take_stock(options: argparse.Namespace, say: Say) -> Report:
         lines = (await manager.get_count(count)).lines
         levels = {level.sku: counts_of(level) async for level in manager.iter_levels()}
     if {line.sku: line.variance for line in lines} != corrections:
-        books.problems.append("the differences found are not those that there were")
+        books.problems.append("the stocktake did not find exactly the injected differences")
     if {sku: on_hand for sku, (on_hand, *_) in levels.items()} != units:
-        books.problems.append("the books do not say what is on the shelves")
+        books.problems.append("the recorded stock does not match the shelves")
     if copy.levels != levels:
-        books.problems.append("the copy differs from the cluster")
+        books.problems.append("the watcher's copy differs from the cluster")
     if not meanwhile or not all(each.settled.accepted for each in meanwhile):
-        books.problems.append("the tills could not go on during the count")
+        books.problems.append("the tills could not keep selling during the stocktake")
     report = describe(statuses, digest, books.problems) | {
         "articles": len(lines),
         "differences": sum(line.variance != 0 for line in lines),
@@ -173,14 +186,14 @@ async def take_stock(options: argparse.Namespace, say: Say) -> Report:
         "backend": options.backend,
         "loss": options.loss,
     }
-    show(report, say)
+    show(report, log)
     return report
 
 
 async def count_all(
-    servers: ServerProcesses, manager: InventoryClient, shelves: Shelves, copy: Copy, say: Say
+    servers: ServerProcesses, manager: InventoryClient, shelves: Shelves, copy: Copy, log: Log
 ) -> tuple[Count, Receipt]:
-    """From opening the stocktake to applying it; who keeps the copy is cut off half-way."""
+    """Open, count and apply the stocktake, disconnecting the watcher halfway through."""
     parts = list(batches(shelves.units, SHELF))
     count = await manager.open_count(reference=STOCKTAKE)
     async with servers.client("copy") as inventory, anyio.create_task_group() as group:
@@ -189,25 +202,29 @@ async def count_all(
         for skus in parts[: len(parts) // 2]:
             await shelves.count(manager, count, skus)
         group.cancel_scope.cancel()
-    say(f"half of it is counted; the watcher is cut off from {copy.server}")
+    log(f"half of the items are counted; disconnected the watcher from {copy.server}")
     for skus in parts[len(parts) // 2 :]:
         await shelves.count(manager, count, skus)
     return count, await manager.apply_count(count, reference=STOCKTAKE)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = make_parser("Count everything while the tills go on.", terminals=8)
+    parser = make_parser("Run a stocktake while tills keep selling.", terminals=8)
     parser.add_argument(
-        "--articles", metavar="N", type=positive, default=2_752, help="how many (2752)"
+        "--articles",
+        metavar="N",
+        type=positive,
+        default=2_752,
+        help="number of items (default: 2752)",
     )
     parser.add_argument(
         "--differences",
         metavar="N",
         type=positive,
         default=200,
-        help="articles of which there is more or less than the books say (200)",
+        help="number of items whose physical stock differs from the records (default: 200)",
     )
-    return play(parser.parse_args(arguments), take_stock)
+    return run_example(parser.parse_args(arguments), take_stock)
 
 
 if __name__ == "__main__":

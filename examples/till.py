@@ -1,20 +1,25 @@
-"""A till: the reference client.
+"""The reference client: a till that receives and sells stock.
 
-Start servers (`server.py` beside this file, or `distinv serve`), then::
+Start the servers with `server.py` or `distinv serve`, then run::
 
-    python examples/till.py shop MUG --receive 100 --reference PO-7   # goods come in
-    python examples/till.py shop MUG --sell 6 --reference order-1     # and go out
+    python examples/till.py shop MUG --receive 100 --reference PO-7   # receive a delivery
+    python examples/till.py shop MUG --sell 6 --reference order-1     # sell an order
 
-The client finds the servers by itself. What it cannot do is decide for the application what an
-error means; `settle` shows all there is to decide: not enough stock is an answer, `Unavailable`
-means that the call had no effect, and after `OutcomeUnknown` only a receipt or a refusal is an
-answer. Whatever network and servers do, nothing is sold twice and nothing is forgotten.
+The client discovers the servers automatically, but the application must decide how to handle
+errors. `settle` covers every case:
 
-The till itself may crash, and be run again. So it derives an idempotency key from `--reference`:
-for seven days, the same order takes effect once. Without a reference, each run is a new sale.
+- `InsufficientStock` is a final result.
+- `Unavailable` means that the call had no effect, so it is safe to retry.
+- `OutcomeUnknown` means that the call may have taken effect, so the till must find out.
 
-The last thing printed with `--json` is one JSON object. Exit status: 0 done, 1 not enough stock
-or nobody reached, 2 wrong usage.
+With this handling, no network or server failure can duplicate or lose a sale.
+
+The till itself may also crash and be rerun. It therefore derives an idempotency key from
+`--reference`, so that an order repeated within seven days takes effect only once. Without a
+reference, each run is a new sale.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 on success, 1 if stock is
+insufficient or the cluster is unreachable, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -39,19 +44,19 @@ from distinv.errors import (
 )
 from distinv.model import Receipt, Reservation
 
-PATIENCE_S = 60.0
+MAX_WAIT_S = 60.0
 PAUSE_S = 0.1
-"""Between attempts. The client has waited and tried for its whole time-out before each."""
+"""Pause between attempts. It can be short because the client retries until its own timeout."""
 
 
 @frozen
 class Settled:
-    """What certainly became of a command."""
+    """The final outcome of a command."""
 
     outcome: Receipt | Reservation | DistinvError
-    """What the call returned, or the refusal."""
+    """The call's result, or the error with which it was rejected."""
     unknown: int
-    """How often the outcome was unknown for a while."""
+    """Number of attempts that raised `OutcomeUnknown`."""
 
     @property
     def accepted(self) -> bool:
@@ -59,42 +64,47 @@ class Settled:
 
     @property
     def seq(self) -> int:
-        """Its place in the order of all commands; refusals have one, too."""
+        """The command's position in the global order. Rejected commands also have one."""
         outcome = self.outcome
         return outcome.as_of if isinstance(outcome, Reservation) else outcome.seq or 0
 
     @property
     def reservation(self) -> Reservation:
-        """What an accepted `reserve` made. If its answer was lost, the receipt tells."""
+        """The reservation made by `reserve`, taken from the receipt if the response was lost."""
         if isinstance(self.outcome, Receipt):
             return self.outcome.reservations[0]
-        assert isinstance(self.outcome, Reservation), "ask only when it was accepted"
+        assert isinstance(self.outcome, Reservation), "the command must be an accepted reserve"
         return self.outcome
 
 
 async def settle(
     inventory: InventoryClient,
     command: Callable[[], Awaitable[Receipt | Reservation]],
-    patience_s: float = PATIENCE_S,
+    max_wait_s: float = MAX_WAIT_S,
     *,
     has_key: bool = False,
 ) -> Settled:
-    """Call `command` until it is certain what became of it.
+    """Call `command` until its outcome is certain.
 
-    A command that `has_key`, an idempotency key of its own, is simply sent again after an unknown
-    outcome. Any other one is sent again only when `resolve` says that it had no effect.
+    Calls are never cancelled from here. Each ends at its own timeout, with an error that says
+    whether it may have taken effect.
 
-    A call is never cut short by cancelling it: its own time-out ends it, and tells how. Raises
-    the last error when `patience_s` seconds were not enough.
+    Args:
+        inventory: The client used to resolve unknown outcomes.
+        command: A function that sends the command.
+        patience_s: Seconds after which to stop retrying and raise the last error.
+        has_key: Whether the command has an explicit idempotency key. If so, it is simply resent
+            after an unknown outcome. Otherwise it is resent only if `resolve` reports that it had
+            no effect.
     """
-    until = anyio.current_time() + patience_s
+    until = anyio.current_time() + max_wait_s
     unknown = 0
     while True:
         try:
             return Settled(await command(), unknown)
-        except InsufficientStock as refusal:
-            return Settled(refusal, unknown)
-        except Unavailable:  # certainly not applied: the same again
+        except InsufficientStock as rejection:
+            return Settled(rejection, unknown)
+        except Unavailable:  # The command was not applied, so it is safe to retry.
             if anyio.current_time() > until:
                 raise
             await anyio.sleep(PAUSE_S)
@@ -108,13 +118,13 @@ async def settle(
             outcome = await _resolve(inventory, error, until)
             if outcome is not None:
                 return Settled(outcome, unknown)
-            # It had no effect, and will have none: the same again.
+            # The command had no effect and never will, so it is safe to retry.
 
 
 async def _resolve(
     inventory: InventoryClient, error: OutcomeUnknown, until: float
 ) -> Receipt | DistinvError | None:
-    """The receipt, the refusal, or None: it had no effect."""
+    """Return the command's receipt or rejection, or None if it had no effect."""
     while True:
         try:
             return await inventory.resolve(error.idempotency_key or "")
@@ -125,9 +135,9 @@ async def _resolve(
 
 
 def key_of(kind: str, sku: str, reference: str | None) -> str | None:
-    """Return the same idempotency key in every run for one line of an order or a delivery.
+    """Return an idempotency key that is stable across runs for one line of an order or delivery.
 
-    It is a hash because a key has at most 128 characters.
+    The key is hashed because keys are limited to 128 characters.
     """
     if not reference:
         return None
@@ -142,14 +152,15 @@ async def serve_customer(options: argparse.Namespace) -> dict[str, object]:
         send = partial(command, {sku: units}, reference=reference, idempotency_key=key)
         settled = await settle(inventory, send, has_key=key is not None)
         if isinstance(settled.outcome, Receipt):
-            # Said at once: the queries below can fail, and nobody must take that for a failed sale.
+            # Report success right away, so that a failed query below is not mistaken for a failed
+            # sale.
             before = " already" if settled.outcome.replayed else ""
-            print(f"till: the {kind} is{before} booked, as seq {settled.seq}", file=sys.stderr)
+            print(f"till: the {kind} was{before} recorded at seq {settled.seq}", file=sys.stderr)
         return settled
 
     async with InventoryClient(options.cluster, name=options.name, key=options.key) as inventory:
         if options.receive:
-            await inventory.put_item(sku, timeout=PATIENCE_S)  # the servers may be starting, too
+            await inventory.put_item(sku, timeout=MAX_WAIT_S)  # The servers may still be starting.
             await book("delivery", inventory.receive, options.receive)
         sold = True
         if options.sell:
@@ -173,19 +184,25 @@ async def serve_customer(options: argparse.Namespace) -> dict[str, object]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Receive and sell goods, as a till would.")
-    parser.add_argument("cluster", help="the cluster's name")
-    parser.add_argument("sku", help="what is received or sold")
-    parser.add_argument("--receive", metavar="N", type=int, default=0, help="units that come in")
-    parser.add_argument("--sell", metavar="N", type=int, default=0, help="units that go out")
-    parser.add_argument("--reference", metavar="TEXT", help="the order's number: booked once")
-    parser.add_argument("--name", default="till", help="who sells, for the ledger (till)")
-    parser.add_argument("--key", metavar="FILE", help="the cluster key (`distinv keygen`)")
+    parser = argparse.ArgumentParser(description="Receive and sell stock, as a till would.")
+    parser.add_argument("cluster", help="cluster name")
+    parser.add_argument("sku", help="SKU of the item to receive or sell")
+    parser.add_argument("--receive", metavar="N", type=int, default=0, help="units to receive")
+    parser.add_argument("--sell", metavar="N", type=int, default=0, help="units to sell")
+    parser.add_argument(
+        "--reference",
+        metavar="TEXT",
+        help="order or delivery number; repeating it has no further effect",
+    )
+    parser.add_argument(
+        "--name", default="till", help="client name recorded in the ledger (default: till)"
+    )
+    parser.add_argument("--key", metavar="FILE", help="cluster key file from `distinv keygen`")
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
-    parser.add_argument("--json", action="store_true", help="print one JSON object at the end")
+    parser.add_argument("--json", action="store_true", help="print a JSON report at the end")
     options = parser.parse_args()
     if options.receive < 0 or options.sell < 0:
-        parser.error("units are counted from 0 upwards")
+        parser.error("--receive and --sell cannot be negative")
     try:
         found = anyio.run(serve_customer, options, backend=options.backend)
     except DistinvError as error:

@@ -1,4 +1,4 @@
-"""What happens in every shop: it opens, tills trade, and sometimes all want the same at once."""
+"""Shared workloads for the examples: opening stock, steady sales, and a sudden rush."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ from distinv.config import Limits
 from distinv.testing.processes import ServerProcesses
 
 HANG_S = 120.0
-"""No till waits longer than this; one that would is said to hang."""
+"""Time after which an unfinished till is considered hung."""
 
 
 async def open_shop(
     inventory: InventoryClient, names: Mapping[str, str], opening: Mapping[str, int]
 ) -> None:
-    """Enter every sku, and receive the opening stock, in few large commands."""
+    """Create all items and receive the opening stock, using a few large commands."""
     most = Limits().lines_per_command
     for skus in batches(names, most // 10):
         items = [calls.put_item(sku, name=names[sku]) for sku in skus]
@@ -49,11 +49,11 @@ def batches(skus: Iterable[str], size: int) -> Iterator[list[str]]:
 
 
 def orders_of(till: int, skus: Sequence[str]) -> Iterator[Movement]:
-    """What the customers of a till want, without end: every fifth brings something back."""
+    """Yield an endless stream of orders for one till. Every fifth order is a return."""
     random = Random(till)
-    for place in count(1):
-        kind: MovementKind = "receive" if place % 5 == 0 else "purchase"
-        reference = f"{till}-{place}"
+    for number in count(1):
+        kind: MovementKind = "receive" if number % 5 == 0 else "purchase"
+        reference = f"{till}-{number}"
         line = {random.choice(skus): random.randint(1, 3)}
         yield Movement(kind, reference, line, {"reference": reference})
 
@@ -68,7 +68,7 @@ async def trading(
     *,
     pause_s: float = 0.0,
 ) -> AsyncIterator[None]:
-    """While the block runs so many tills serve their customers, one after the other."""
+    """Run `tills` tills for the duration of the block, each placing one order at a time."""
     closing = anyio.Event()
 
     async def till(number: int) -> None:
@@ -92,7 +92,7 @@ async def rush(
     shop: Callable[[InventoryClient, int], Awaitable[None]],
     timeout: float | None,
 ) -> int:
-    """All tills at once, each with a client of its own. Returns how many got no answer."""
+    """Run `shop` on all tills at once, each with its own client. Return how many hung."""
     ready, start, hanging = 0, anyio.Event(), tills
 
     async def till(number: int) -> None:

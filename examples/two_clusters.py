@@ -1,14 +1,16 @@
-"""Two clusters of one name: what happens when they meet.
+"""Two clusters with the same name discover each other.
 
     python examples/two_clusters.py --json
 
-Six servers are started in two groups that know nothing of each other, so there are two clusters
-named "shop". Then each group gets the addresses of the other, as if a cable had been plugged in.
+Six servers start in two isolated groups and form two clusters, both named "shop". Each group is
+then given the other's addresses, as if their networks had been connected.
 
-First both have sold something: nothing may be merged, so both raise an alarm and go on as they
-were. Then the same again with a second cluster that nobody has used yet: it dissolves, and its
-servers join the other. Judged are the alarms, and what is in stock in the end. The last thing
-printed with `--json` is one JSON object. Exit status: 0 all is well, 1 it is not, 2 wrong usage.
+In the first scenario, both clusters have recorded sales. They cannot be merged, so both log an
+alarm and continue separately. In the second scenario, one cluster is unused. It dissolves, and its
+servers join the other. The example checks the alarms and the final stock.
+
+With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
+fails, 2 for a usage error.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from pathlib import Path
 
 import anyio
 from attrs import define, evolve, field
-from stage import Report, Say, describe, look_at_disks, play, show
+from stage import Log, Report, describe, run_example, show, verify_data_dirs
 
 from distinv import Cluster, InventoryClient
 from distinv.config import lan
@@ -32,29 +34,29 @@ from distinv.transport.api import Address, Datagram
 from distinv.wire.messages import StatusReply
 
 SERVERS = 3
-"""In each group."""
-PATIENCE_S = 60.0
-LOOK_S = 0.02
+"""Number of servers in each group."""
+MAX_WAIT_S = 60.0
+POLL_S = 0.02
 ALARM = "another cluster is also named"
 
 CONFIG = evolve(lan(), timing=evolve(lan().timing, beacon_us=500_000, promote_after_us=500_000))
-"""Servers announce themselves more often than they have to, so that nobody waits for that."""
+"""Shorter beacon and promotion intervals than the default, to speed up the example."""
 
 
 @define(eq=False)
-class PhoneBook:
-    """A discovery: servers announce themselves to whoever is in the book, which may grow."""
+class AddressBook:
+    """A discovery plugin that announces servers to a list of addresses, which may grow."""
 
     addresses: list[Address] = field(factory=list)
 
-    async def open(self, context: DiscoveryContext) -> PhoneBook:
+    async def open(self, context: DiscoveryContext) -> AddressBook:
         return self
 
     def targets(self) -> Sequence[Address]:
         return tuple(self.addresses)
 
     async def listen(self, deliver: Callable[[Datagram], None]) -> None:
-        """Everybody is called at their own address."""
+        """Do nothing, because announcements arrive at each server's own address."""
 
     async def aclose(self) -> None:
         pass
@@ -62,10 +64,10 @@ class PhoneBook:
 
 @define(eq=False)
 class Group:
-    """Some servers that know each other."""
+    """A group of servers that know each other's addresses."""
 
     name: str
-    book: PhoneBook = field(factory=PhoneBook)
+    book: AddressBook = field(factory=AddressBook)
     servers: list[Cluster] = field(factory=list)
 
     async def start(self, directory: Path, stack: AsyncExitStack) -> None:
@@ -95,38 +97,38 @@ class Group:
 
 
 class Alarms(logging.Handler):
-    """Who has raised the alarm, and its words."""
+    """Collects the duplicate-cluster alarm logged by each server."""
 
     def __init__(self) -> None:
         super().__init__(logging.ERROR)
-        self.words: dict[str, str] = {}
+        self.messages: dict[str, str] = {}
 
     def emit(self, record: logging.LogRecord) -> None:
         name, _, text = record.getMessage().partition(": ")
         if ALARM in text:
-            self.words[name] = text
+            self.messages[name] = text
 
 
 async def until(condition: Callable[[], bool]) -> bool:
-    with anyio.move_on_after(PATIENCE_S):
+    with anyio.move_on_after(MAX_WAIT_S):
         while not condition():
-            await anyio.sleep(LOOK_S)
+            await anyio.sleep(POLL_S)
         return True
     return False
 
 
-def meet(one: Group, other: Group) -> None:
+def connect(one: Group, other: Group) -> None:
     ones, others = list(one.book.addresses), list(other.book.addresses)
     one.book.addresses += others
     other.book.addresses += ones
 
 
-async def trade(group: Group, received: int, sold: int, say: Say) -> None:
+async def trade(group: Group, received: int, sold: int, log: Log) -> None:
     async with group.client() as inventory:
         await inventory.put_item("MUG")
         await inventory.receive({"MUG": received})
         await inventory.ship({"MUG": sold})
-    say(f"{group.name}: received {received} mugs, sold {sold}")
+    log(f"{group.name}: received {received} mugs, sold {sold}")
 
 
 async def stock(group: Group) -> int:
@@ -134,92 +136,96 @@ async def stock(group: Group) -> int:
         return await inventory.available("MUG")
 
 
-async def both_have_sold(alarms: Alarms, say: Say) -> tuple[dict[str, str], list[str]]:
-    """Two clusters that hold client commands: an alarm on both sides, for ever two."""
+async def both_have_sold(alarms: Alarms, log: Log) -> tuple[dict[str, str], list[str]]:
+    """Connect two clusters that both hold data. Both must log an alarm and stay separate."""
     problems = []
     north, south = Group("north"), Group("south")
     with tempfile.TemporaryDirectory() as directory:
         async with AsyncExitStack() as stack:
             for group in (north, south):
                 await group.start(Path(directory), stack)
-            await trade(north, 10, 3, say)
-            await trade(south, 20, 5, say)
+            await trade(north, 10, 3, log)
+            await trade(south, 20, 5, log)
             before = (north.cluster_ids, south.cluster_ids)
-            say("they meet …")
-            meet(north, south)
-            everybody = {server.server_name for server in (*north.servers, *south.servers)}
-            if not await until(lambda: everybody <= set(alarms.words)):
-                problems.append(f"no alarm by {sorted(everybody - set(alarms.words))}")
-            words = dict(alarms.words)
+            log("connecting the two clusters")
+            connect(north, south)
+            all_names = {server.server_name for server in (*north.servers, *south.servers)}
+            if not await until(lambda: all_names <= set(alarms.messages)):
+                problems.append(f"no alarm from {sorted(all_names - set(alarms.messages))}")
+            messages = dict(alarms.messages)
             for name in ("north-1", "south-1"):
-                say(f"{name}: {words.get(name, 'says nothing')}")
+                log(f"{name}: {messages.get(name, 'no alarm')}")
             if (north.cluster_ids, south.cluster_ids) != before:
-                problems.append("a cluster is another than it was")
+                problems.append("a cluster id changed")
             if (await stock(north), await stock(south)) != (7, 15):
                 problems.append("stock was merged")
-            say("and both go on by themselves, with 7 and with 15 mugs")
-        problems += await look_at_disks(map(Path(directory).joinpath, sorted(everybody)))
-    return words, problems
+            log("the clusters continue separately, with 7 and 15 mugs")
+        problems += await verify_data_dirs(map(Path(directory).joinpath, sorted(all_names)))
+    return messages, problems
 
 
-async def one_is_empty(say: Say) -> tuple[list[StatusReply], str, list[str]]:
-    """A cluster without client commands dissolves, and its servers join the other."""
+async def one_is_empty(log: Log) -> tuple[list[StatusReply], str, list[str]]:
+    """Connect an unused cluster to one with data. Its servers must join the other cluster."""
     problems = []
     north, south = Group("north"), Group("south")
     with tempfile.TemporaryDirectory() as directory:
         async with AsyncExitStack() as stack:
             for group in (north, south):
                 await group.start(Path(directory), stack)
-            await trade(north, 10, 3, say)
+            await trade(north, 10, 3, log)
             stays, goes = north.cluster_ids.copy(), south.cluster_ids.copy()
-            say("south has sold nothing; they meet …")
-            meet(north, south)
+            log("south is unused; connecting the two clusters")
+            connect(north, south)
             servers = [*north.servers, *south.servers]
-            if not await until(lambda: south.cluster_ids == stays and level(servers)):
-                problems.append("the empty cluster has not dissolved")
+            if not await until(lambda: south.cluster_ids == stays and converged(servers)):
+                problems.append("the unused cluster did not dissolve")
             if await stock(south) != 7:
-                problems.append("a server of the dissolved cluster does not serve the other one")
+                problems.append(
+                    "the servers of the dissolved cluster do not serve the other cluster's stock"
+                )
             for cluster_id in sorted(goes):
                 kept = sorted(Path(directory).glob(f"*/dissolved-{cluster_id:016x}"))
-                say(f"{len(kept)} servers have set aside what they had of {cluster_id:016x}")
+                log(f"{len(kept)} servers archived their data from cluster {cluster_id:016x}")
                 if len(kept) != SERVERS:
-                    problems.append("not every server has kept what it had")
+                    problems.append("not every server archived its data")
             async with north.client() as inventory:
                 digest = (await inventory.digest()).value
                 replies = await inventory.status()
-        problems += await look_at_disks(Path(directory, server.server_name) for server in servers)
+        problems += await verify_data_dirs(
+            Path(directory, server.server_name) for server in servers
+        )
     if len(replies) != 2 * SERVERS:
-        problems.append(f"{len(replies)} servers answer")
+        problems.append(f"only {len(replies)} servers replied")
     return sorted(replies, key=lambda reply: reply.name), digest, problems
 
 
-def level(servers: Sequence[Cluster]) -> bool:
-    """All have the same log, and as many vote as may."""
+def converged(servers: Sequence[Cluster]) -> bool:
+    """Return whether all servers have applied the same entries and see five voters."""
     statuses = [server.status() for server in servers]
     votes = {sum(each.votes for each in status.servers) for status in statuses}
     return votes == {5} and len({status.applied for status in statuses}) == 1
 
 
-async def two_clusters(options: argparse.Namespace, say: Say) -> Report:
+async def two_clusters(options: argparse.Namespace, log: Log) -> Report:
     alarms, logger = Alarms(), logging.getLogger("distinv")
     logger.addHandler(alarms)
     logger.propagate = False
     try:
-        words, problems = await both_have_sold(alarms, say)
-        statuses, digest, more = await one_is_empty(say)
+        messages, problems = await both_have_sold(alarms, log)
+        statuses, digest, more = await one_is_empty(log)
     finally:
         logger.propagate = True
         logger.removeHandler(alarms)
     report = describe(statuses, digest, [*problems, *more])
-    show(report, say)
-    return report | {"alarms": words}
+    show(report, log)
+    return report | {"alarms": messages}
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(description="What two clusters of one name do when they meet.")
+    parser = argparse.ArgumentParser(description="Connect two clusters that have the same name.")
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
-    parser.add_argument("--json", action="store_true", help="print one JSON object at the end")
-    return play(parser.parse_args(arguments), two_clusters)
+    parser.add_argument("--json", action="store_true", help="print a JSON report at the end")
+    return run_example(parser.parse_args(arguments), two_clusters)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ metadata:
   name: distinv
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true  # no server is ready before they have found each other
+  publishNotReadyAddresses: true  # Servers must discover each other to become ready.
   ipFamilies: [IPv4]
   selector: {app: distinv}
   ports:
@@ -19,9 +19,9 @@ metadata:
 spec:
   serviceName: distinv
   replicas: 3
-  podManagementPolicy: Parallel  # the first pod cannot become ready alone
+  podManagementPolicy: Parallel  # The first pod cannot become ready alone.
   # With Parallel, a RollingUpdate may delete a second pod while one is down. Restart pods by
-  # eviction instead, which obeys the PodDisruptionBudget: see docs/deployment.md.
+  # eviction instead, which respects the PodDisruptionBudget. See docs/deployment.md.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: distinv}
@@ -85,7 +85,7 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
-          resources:  # no CPU limit: a throttled leader misses its heartbeats
+          resources:  # Set no CPU limit, because a throttled leader misses its heartbeats.
             requests: {cpu: 500m, memory: 512Mi}
             limits: {memory: 1Gi}
           volumeMounts:
@@ -153,7 +153,7 @@ spec:
             - --log-format=json
           ports:
             - {name: http, containerPort: 8080}
-          readinessProbe:  # not /readyz: the page is to be seen during an outage, too
+          readinessProbe:  # Avoid /readyz, so that the live page stays reachable during an outage.
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5
           resources:

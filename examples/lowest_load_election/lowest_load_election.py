@@ -1,12 +1,11 @@
-"""An election for distinv: the server with the least to do should lead.
+"""An election plugin for distinv that nominates the least busy server.
 
-Who misses the leader asks every other voter how busy it is, waits for one answer time, and
-nominates the least busy of those that answered; among equals the one with the highest id, so
-that servers that ask at the same time nominate the same one.
+A server that suspects the leader has failed asks every other voter for its load. It waits up to
+`election_answer_us`, then nominates the least busy of the voters that replied. Ties go to the
+highest id, so that servers that ask at the same time nominate the same candidate.
 
-How busy a server is, it knows without a clock and without the operating system: an election is
-called at the time it asked for, or later when other work kept the event loop. The average delay
-is the measure.
+Measuring load requires no system calls. The core calls an election at the requested deadline, or
+later if the event loop is busy, so the average delay serves as the load.
 """
 
 from __future__ import annotations
@@ -27,31 +26,33 @@ from distinv.entry import Ballot, NodeId
 from distinv.plugins.hookspecs import hookimpl
 
 _SAMPLE_US = 500_000
-"""How often the delay is measured: rarely enough to cost nothing."""
+"""Interval between delay samples, long enough to make their cost negligible."""
 _SMOOTHING = 8
-"""The average forgets an eighth with every measurement: it looks back about four seconds."""
+"""Each sample has a weight of 1/8 in the moving average, which thus covers about four seconds."""
 _ROUNDS_MAX = 4
-"""Fruitless rounds double the wait for a leader, up to sixteen answer times."""
+"""Each failed round doubles the wait for a leader, up to 16 times `election_answer_us`."""
 
 _Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 
-class HowBusy(msgspec.Struct, frozen=True, array_like=True, tag=1):
+class LoadRequest(msgspec.Struct, frozen=True, array_like=True, tag=1):
     number: _Number
-    """The asker's question; echoed."""
+    """Request id, echoed in the reply."""
 
 
-class Busy(msgspec.Struct, frozen=True, array_like=True, tag=2):
+class LoadReply(msgspec.Struct, frozen=True, array_like=True, tag=2):
     number: _Number
     load: Annotated[int, msgspec.Meta(ge=0, le=64)]
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decoder: msgspec.msgpack.Decoder[HowBusy | Busy] = msgspec.msgpack.Decoder(HowBusy | Busy)
+_decoder: msgspec.msgpack.Decoder[LoadRequest | LoadReply] = msgspec.msgpack.Decoder(
+    LoadRequest | LoadReply
+)
 
 
 class LowestLoad:
-    """One server's part. See `distinv.election.api` for who calls what, and when."""
+    """The election state of one server. See `distinv.election.api` for the calling convention."""
 
     def __init__(self, context: ElectionContext) -> None:
         self.self_id = context.self_id
@@ -62,15 +63,15 @@ class LowestLoad:
         self._number = context.random.getrandbits(32)
         self._rounds = 0
         self._loads: dict[NodeId, int] = {}
-        """The answers to the question under way; empty when there is none."""
+        """Replies to the pending request; empty if no request is pending."""
         self._delay_us = 0
         self._sample_at: int | None = None
         self._decide_at: int | None = None
-        """When to count the answers, or, with none under way, to ask again."""
+        """Time to evaluate the replies or, if no request is pending, to send a new one."""
 
     @property
     def load(self) -> int:
-        """0 below a millisecond of delay, and one more for each doubling: small ones are equal."""
+        """The delay on a log2 scale, 0 below 1 ms, so that small differences do not matter."""
         return (self._delay_us // 1_000).bit_length()
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Iterable[ElectionAction]:
@@ -101,13 +102,13 @@ class LowestLoad:
             message = _decoder.decode(body)
         except msgspec.MsgspecError:
             return ()
-        if isinstance(message, HowBusy):
-            return (SendElection(source, _encode(Busy(message.number, self.load))),)
+        if isinstance(message, LoadRequest):
+            return (SendElection(source, _encode(LoadReply(message.number, self.load))),)
         if not self._loads or message.number != self._number:
             return ()
         self._loads[source] = message.load
-        everybody = all(voter in self._loads for voter in self._others())
-        return self._decide(now) if everybody else ()
+        all_replied = all(voter in self._loads for voter in self._others())
+        return self._decide(now) if all_replied else ()
 
     def deadline(self) -> int | None:
         if self._sample_at is None or self._decide_at is None:
@@ -123,7 +124,7 @@ class LowestLoad:
         return self._decide(now) if self._loads else self._ask(now)
 
     def _others(self) -> list[NodeId]:
-        """Whom to ask: all but this server and the leader that it misses."""
+        """Return all voters except this server and the suspected leader."""
         return [voter for voter in self._voters if voter not in (self.self_id, self._suspected)]
 
     def _ask(self, now: int) -> list[ElectionAction]:
@@ -132,8 +133,8 @@ class LowestLoad:
         self._number += 1
         self._loads = {self.self_id: self.load}
         self._decide_at = now + self._timing.election_answer_us
-        question = _encode(HowBusy(self._number))
-        return [SendElection(voter, question) for voter in self._others()]
+        request = _encode(LoadRequest(self._number))
+        return [SendElection(voter, request) for voter in self._others()]
 
     def _decide(self, now: int) -> list[ElectionAction]:
         loads = self._loads

@@ -1,4 +1,4 @@
-"""Run a script's `main` in this process, which saves starting Python and importing distinv."""
+"""A fixture that runs a script's `main` in this process, to save Python's startup time."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ from typing import Any
 
 import pytest
 
-USUAL = ("the peer belongs to cluster", "the cluster '")
-"""A server of another test may still write to a port that a client of this run was given. And
-clients warn when nobody leads, which these scripts bring about, or when a busy leader is late."""
+EXPECTED_WARNINGS = ("the peer belongs to cluster", "the cluster '")
+"""Fragments of warnings that are expected.
+
+A server from another test may still send to a port that a client of this run has been assigned.
+Clients also warn when there is no leader, which these scripts cause, or when a busy leader is slow.
+"""
 
 
 @pytest.fixture
@@ -21,14 +24,17 @@ def run_main(
     capfd: pytest.CaptureFixture[str],
     caplog: pytest.LogCaptureFixture,
 ) -> Callable[..., Any]:
-    """Return the JSON report of a run that succeeds without errors or unusual warnings."""
+    """Return a function that runs a script, asserts a clean run, and returns its JSON report."""
 
     def run(script: ModuleType, *arguments: object) -> Any:
         monkeypatch.setattr(sys, "argv", [script.__name__, *map(str, arguments), "--json"])
         status = script.main()
         out, err = capfd.readouterr()
         lines = (*err.splitlines(), *caplog.messages)
-        assert (status, [line for line in lines if not any(map(line.count, USUAL))]) == (0, []), out
+        assert (
+            status,
+            [line for line in lines if not any(map(line.count, EXPECTED_WARNINGS))],
+        ) == (0, []), out
         return json.loads(out.splitlines()[-1])
 
     return run

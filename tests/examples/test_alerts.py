@@ -1,4 +1,4 @@
-"""Which rules of examples/deploy/alerts.yaml fire for which metrics, as Prometheus sees it."""
+"""Tests of the alert rules in examples/deploy/alerts.yaml, evaluated by promtool."""
 
 from __future__ import annotations
 
@@ -22,18 +22,21 @@ HEALTHY = {
     "distinv_disk_size_bytes": 100 * GB,
 }
 CASES = {
-    "all is well": ({}, []),
-    "it hangs": ({"distinv_healthy": 0, "distinv_ready": 0}, ["Hangs", "NotReady"]),
-    "nothing commits": ({"distinv_commit_stall_seconds": "0+60"}, ["CommitsStalled"]),
+    "healthy": ({}, []),
+    "server hangs": ({"distinv_healthy": 0, "distinv_ready": 0}, ["Hangs", "NotReady"]),
+    "commits stall": ({"distinv_commit_stall_seconds": "0+60"}, ["CommitsStalled"]),
     "a commit is slow": ({"distinv_commit_stall_seconds": 2}, []),
     "no leader": ({"distinv_has_leader": 0, "distinv_commit_stall_seconds": 60}, ["NoLeader"]),
-    "a large disk is full": ({"distinv_disk_free_bytes": GB}, ["LowDisk"]),
-    "a small disk has room": ({"distinv_disk_free_bytes": GB, "distinv_disk_size_bytes": GB}, []),
-    "the disk fills up": ({"distinv_disk_free_bytes": f"{5 * GB}-10000000"}, ["DiskFillsUp"]),
+    "large disk is nearly full": ({"distinv_disk_free_bytes": GB}, ["LowDisk"]),
+    "small disk has free space": (
+        {"distinv_disk_free_bytes": GB, "distinv_disk_size_bytes": GB},
+        [],
+    ),
+    "disk is filling up": ({"distinv_disk_free_bytes": f"{5 * GB}-10000000"}, ["DiskFillsUp"]),
 }
 
 
-def test_each_fault_fires_its_alerts_and_no_others(tmp_path: Path) -> None:
+def test_each_fault_fires_exactly_its_alerts(tmp_path: Path) -> None:
     if shutil.which("promtool") is None:
         pytest.skip("promtool is not installed")
     tests = [

@@ -1,4 +1,4 @@
-"""The files of examples/deploy fit the product, and their own tools accept them."""
+"""Tests that the files in examples/deploy match distinv and pass their tools' validation."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def check(*command):
     return ran.stderr
 
 
-def test_every_command_line_is_valid(monkeypatch):
+def test_deployment_command_lines_parse(monkeypatch):
     monkeypatch.setenv("DISTINV_CLUSTER", "shop")
     services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
     commands = [service["command"].split() for service in services.values()]
@@ -46,7 +46,7 @@ def test_every_command_line_is_valid(monkeypatch):
 
 
 def test_kubernetes_never_takes_down_a_second_server():
-    """Only evictions obey the budget: the rolling update of a Parallel StatefulSet does not."""
+    """Only evictions respect the disruption budget; rolling updates of a Parallel set do not."""
     manifest = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
     specs = {each["kind"]: each["spec"] for each in manifest}
     servers, budget = specs["StatefulSet"], specs["PodDisruptionBudget"]
@@ -62,7 +62,7 @@ def test_systemd_accepts_the_unit(name, tmp_path):
     assert name not in check("systemd-analyze", "verify", tmp_path / name)
 
 
-def test_prometheus_accepts_the_alerts_and_the_dashboards_queries(tmp_path):
+def test_prometheus_accepts_alerts_and_dashboard_queries(tmp_path):
     dashboard = (DEPLOY / "dashboard.json").read_text().replace("$__rate_interval", "1m")
     queries = [
         each["expr"] for panel in json.loads(dashboard)["panels"] for each in panel["targets"]
@@ -75,7 +75,7 @@ def test_prometheus_accepts_the_alerts_and_the_dashboards_queries(tmp_path):
 
 
 @pytest.mark.anyio
-async def test_every_metric_is_documented_and_only_those_are_used():
+async def test_manual_alerts_and_dashboard_match_exported_metrics():
     metrics = ServerMetrics()
     async with MemoryCluster(1, plugins=[metrics]) as shop, shop.client() as client:
         (route,) = [route for route in make_app(client).routes if route.path == "/metrics"]

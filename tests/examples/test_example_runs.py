@@ -1,4 +1,4 @@
-"""Every example is run, small, with real server processes."""
+"""Small runs of every example, with real server processes."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ import till  # noqa: E402
 import two_clusters  # noqa: E402
 
 SAMPLE_INVOICES = 40
-PATIENCE_S = 100
+MAX_WAIT_S = 100
 
-Play = Callable[..., dict[str, Any]]
+RunExample = Callable[..., dict[str, Any]]
 
 
 def command(script: str, *arguments: object) -> list[str]:
@@ -51,24 +51,26 @@ def environment() -> dict[str, str]:
 
 
 def run(script: str, *arguments: object) -> tuple[int, dict[str, Any]]:
-    """Run a script in a process of its own; return its exit status and its JSON report."""
+    """Run a script in a subprocess and return its exit status and JSON report."""
     done = subprocess.run(
         command(script, *arguments, "--json"),
         stdout=subprocess.PIPE,
         text=True,
         env=environment(),
-        timeout=PATIENCE_S,
+        timeout=MAX_WAIT_S,
     )
     return done.returncode, json.loads(done.stdout.splitlines()[-1])
 
 
 @pytest.fixture
-def played(run_main: Play, quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> Play:
-    """Run an example that must end with equal servers and no problems; return its report."""
+def run_example(
+    run_main: RunExample, quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch
+) -> RunExample:
+    """Return a function that runs an example, asserts success, and returns its report."""
     quick = partial(ServerProcesses, program=quick_program)
     monkeypatch.setattr(stage, "ServerProcesses", quick)
 
-    def play(script: ModuleType, *arguments: object) -> dict[str, Any]:
+    def run_and_check(script: ModuleType, *arguments: object) -> dict[str, Any]:
         report = run_main(script, *arguments)
         assert (report["verdict"], report["problems"]) == ("ok", [])
         for row in report["servers"]:
@@ -76,30 +78,32 @@ def played(run_main: Play, quick_program: tuple[str, str], monkeypatch: pytest.M
             assert row["seq"] == report["servers"][0]["seq"]
         return report
 
-    return play
+    return run_and_check
 
 
-def test_flash_sale(played: Play) -> None:
-    report = played(
+def test_flash_sale(run_example: RunExample) -> None:
+    report = run_example(
         *(flash_sale, "--terminals", 10, "--units", 5, "--loss", 0.2, "--backend", "trio")
     )
     assert (report["sold"], report["refused"], report["left"], report["hanging"]) == (5, 5, 0, 0)
     assert len(report["servers"]) == 3
 
 
-def test_online_retail_survives_its_leader(played: Play, tmp_path: Path) -> None:
-    report = played(
+def test_online_retail_survives_leader_kill(run_example: RunExample, tmp_path: Path) -> None:
+    report = run_example(
         *(online_retail, tmp_path / "sample.csv", "--sample", SAMPLE_INVOICES),
         *("--terminals", 4, "--kill-leader", 1, "--election", "ring"),
-        *("--timeout", 0.2, "--loss", 0.05),  # outcomes that are unknown for a while
+        *("--timeout", 0.2, "--loss", 0.05),  # These cause unknown outcomes.
     )
     counts = [report[name] for name in ("sales", "returns", "adjustments")]
     assert (report["leader_kills"], report["refused"]) == (1, 0)
     assert sum(counts) == report["invoices"] == report["references"] > SAMPLE_INVOICES / 2
 
 
-def test_online_retail_refuses_what_there_is_not(played: Play, tmp_path: Path) -> None:
-    report = played(
+def test_online_retail_rejects_orders_without_stock(
+    run_example: RunExample, tmp_path: Path
+) -> None:
+    report = run_example(
         *(online_retail, tmp_path / "sample.csv", "--sample", 3 * SAMPLE_INVOICES),
         *("--terminals", 3, "--opening", 5, "--servers", 1, "--keys"),
     )
@@ -107,9 +111,11 @@ def test_online_retail_refuses_what_there_is_not(played: Play, tmp_path: Path) -
     assert report["references"] + report["refused"] == report["invoices"]
 
 
-def test_a_cluster_grows_and_shrinks(played: Play, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_grow_and_shrink_keeps_voter_count_odd(
+    run_example: RunExample, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(grow_and_shrink, "trading", partial(grow_and_shrink.trading, pause_s=0.02))
-    report = played(grow_and_shrink, "--terminals", 1, "--seconds", 0.1)
+    report = run_example(grow_and_shrink, "--terminals", 1, "--seconds", 0.1)
     found = [(step["servers"], step["voters"]) for step in report["steps"]]
     assert found == [(1, 1), (3, 3), (5, 5), (7, 5), (3, 3)]
     assert set(report["voters"]) == {1, 3, 5}
@@ -117,10 +123,12 @@ def test_a_cluster_grows_and_shrinks(played: Play, monkeypatch: pytest.MonkeyPat
     assert len(report["servers"]) == 3
 
 
-def test_a_majority_is_lost_and_comes_back(played: Play, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lost_majority, "LATE_S", 10)  # a busy machine must not fail the test
+def test_lost_majority_recovers_from_both_outages(
+    run_example: RunExample, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lost_majority, "LATE_S", 10)  # A busy machine must not fail the test.
     options = ("--terminals", 3, "--seconds", 2, "--timeout", 1, "--backend", "trio")
-    report = played(lost_majority, *options)
+    report = run_example(lost_majority, *options)
     assert [each["leader"] for each in report["outages"]] == ["killed", "spared"]
     for each in report["outages"]:
         unavailable = {"NoLeader", "LeaderUnreachable", "NoQuorum", "NoServer", "TimedOut"}
@@ -131,8 +139,8 @@ def test_a_majority_is_lost_and_comes_back(played: Play, monkeypatch: pytest.Mon
     assert len(report["servers"]) == 3
 
 
-def test_baskets_that_share_an_article(played: Play) -> None:
-    report = played(
+def test_flash_sale_baskets_accounts_for_every_unit(run_example: RunExample) -> None:
+    report = run_example(
         *(flash_sale_baskets, "--terminals", 16, "--units", 6),
         *("--loss", 0.1, "--backend", "trio", "--servers", 1),
     )
@@ -142,8 +150,8 @@ def test_baskets_that_share_an_article(played: Play) -> None:
     assert report["refused"] == sum(report["missing"].values()) > 0
 
 
-def test_abandoned_carts_expire_alike_everywhere(played: Play) -> None:
-    report = played(
+def test_abandoned_carts_expire_identically_on_all_servers(run_example: RunExample) -> None:
+    report = run_example(
         *(abandoned_carts, "--carts", 60, "--ttl", 3, "--terminals", 4, "--backend", "trio")
     )
     assert report["carts"] == report["expired"] == 60
@@ -151,16 +159,16 @@ def test_abandoned_carts_expire_alike_everywhere(played: Play) -> None:
     assert len(report["servers"]) == 3
 
 
-def test_a_stocktake_while_tills_trade(played: Play) -> None:
-    report = played(stocktake, "--articles", 200, "--differences", 20, "--terminals", 3)
+def test_stocktake_finds_differences_while_tills_sell(run_example: RunExample) -> None:
+    report = run_example(stocktake, "--articles", 200, "--differences", 20, "--terminals", 3)
     assert (report["articles"], report["differences"]) == (200, 20)
     assert report["orders_meanwhile"] > 0
     first, then = report["copied_from"]
     assert first != then
 
 
-def test_an_offline_till_posts_its_orders_twice(played: Play) -> None:
-    report = played(
+def test_offline_till_applies_repeated_upload_once(run_example: RunExample) -> None:
+    report = run_example(
         offline_till, "--servers", 1, "--orders", 50, "--terminals", 2, "--backend", "trio"
     )
     applied, replayed = report["applied"], report["replayed"]
@@ -169,20 +177,20 @@ def test_an_offline_till_posts_its_orders_twice(played: Play) -> None:
     assert report["met"] < report["parked_orders"]
 
 
-def test_a_nightly_import_is_killed_and_run_again(
-    played: Play, monkeypatch: pytest.MonkeyPatch
+def test_nightly_import_completes_after_kill_and_rerun(
+    run_example: RunExample, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(nightly_import, "SKUS", nightly_import.SKUS[:200])
-    report = played(
+    report = run_example(
         *(nightly_import, "--lines", 5_000, "--seconds", 0.2, "--terminals", 2, "--servers", 1),
-        *("--slower", 1_000),  # how fast this machine is, is not judged here
+        *("--slower", 1_000),  # This test does not check performance.
     )
     assert report["from_the_killed_run"] >= 0.4 * 5_000
     assert report["from_the_killed_run"] + report["from_the_second_run"] == 5_000
 
 
-def test_two_clusters_of_one_name(played: Play) -> None:
-    report = played(two_clusters)
+def test_two_clusters_with_same_name_raise_alarm_or_merge(run_example: RunExample) -> None:
+    report = run_example(two_clusters)
     names = {f"{group}-{number}" for group in ("north", "south") for number in (1, 2, 3)}
     assert set(report["alarms"]) == names
     assert {each["name"] for each in report["servers"]} == names
@@ -191,24 +199,24 @@ def test_two_clusters_of_one_name(played: Play) -> None:
 
 
 @pytest.mark.parametrize(
-    ("script", "arguments", "complaint"),
+    ("script", "arguments", "message"),
     [
         (online_retail, ["nowhere.csv"], "cannot read nowhere.csv"),
-        (online_retail, [__file__], "not of the form of the Online Retail data set"),
-        (online_retail, [__file__, "--sample", "5"], "exists: give a new name"),
+        (online_retail, [__file__], "not in the format of the Online Retail data set"),
+        (online_retail, [__file__, "--sample", "5"], "already exists; choose another name"),
         (flash_sale, ["--election", "coin"], "choose one of: bully"),
-        (flash_sale, ["--units", "0"], "give a number of at least 1"),
-        (lost_majority, ["--servers", "4"], "an odd number of servers, at least 3"),
-        (flash_sale, ["--loss", "1"], "a probability is at least 0 and below 1"),
-        (till, ["shop", "MUG", "--sell", "-1"], "units are counted from 0 upwards"),
+        (flash_sale, ["--units", "0"], "must be at least 1"),
+        (lost_majority, ["--servers", "4"], "must be an odd number, at least 3"),
+        (flash_sale, ["--loss", "1"], "must be at least 0 and less than 1"),
+        (till, ["shop", "MUG", "--sell", "-1"], "cannot be negative"),
         (till, ["shop", "MUG", "--key", "nowhere"], "nowhere"),
         (server, ["shop", "unused", "--election", "coin"], "choose one of: bully"),
     ],
 )
-def test_wrong_usage_is_one_clear_line(
+def test_usage_error_prints_message_without_traceback(
     script: ModuleType,
     arguments: list[str],
-    complaint: str,
+    message: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -217,14 +225,14 @@ def test_wrong_usage_is_one_clear_line(
         status = script.main()
     except SystemExit as end:
         status = end.code
-    complaints = capsys.readouterr().err
+    stderr = capsys.readouterr().err
     assert status == 2
-    assert complaint in complaints.splitlines()[-1]
-    assert "Traceback" not in complaints
+    assert message in stderr.splitlines()[-1]
+    assert "Traceback" not in stderr
 
 
-def test_servers_and_a_till(tmp_path: Path) -> None:
-    """Each of the two scripts runs on both event loops."""
+def test_till_sells_through_reference_servers(tmp_path: Path) -> None:
+    """Both scripts run on asyncio and on trio."""
     cluster = f"shop-{secrets.token_hex(4)}"
     running = [
         subprocess.Popen(
@@ -246,7 +254,7 @@ def test_servers_and_a_till(tmp_path: Path) -> None:
         for node in running:
             node.send_signal(signal.SIGTERM)
         for node in running:
-            out, _ = node.communicate(timeout=PATIENCE_S)
+            out, _ = node.communicate(timeout=MAX_WAIT_S)
             left = json.loads(out.splitlines()[-1])
             assert node.returncode == 0
             assert (left["verdict"], left["digest"]) == ("ok", report["digest"])

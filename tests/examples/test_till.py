@@ -1,4 +1,4 @@
-"""The reference client: what it does about each way in which a call may end."""
+"""Tests of how the reference client handles each possible outcome of a call."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ UNKNOWN = OutcomeUnknown(idempotency_key="5:1")
 
 
 class Scripted:
-    """A client whose calls end as written down, one after the other."""
+    """A fake client whose calls return or raise a scripted sequence of outcomes."""
 
     def __init__(
         self, *ends: Receipt | Reservation | DistinvError, resolved: tuple[object, ...] = ()
     ) -> None:
         self._ends: Iterator[Receipt | Reservation | DistinvError] = iter(ends)
         self._resolved = iter(resolved)
-        self.asked: list[str] = []
+        self.resolved_keys: list[str] = []
 
     async def ship(self) -> Receipt | Reservation:
         end = next(self._ends)
@@ -51,15 +51,15 @@ class Scripted:
         return end
 
     async def resolve(self, key: str) -> object:
-        self.asked.append(key)
+        self.resolved_keys.append(key)
         end = next(self._resolved)
         if isinstance(end, NoLeader | OutcomeUnknown):
             raise end
         return end
 
-    async def settle(self, patience_s: float = 60.0, *, has_key: bool = False) -> till.Settled:
+    async def settle(self, max_wait_s: float = 60.0, *, has_key: bool = False) -> till.Settled:
         client = cast(InventoryClient, self)
-        return await till.settle(client, self.ship, patience_s, has_key=has_key)
+        return await till.settle(client, self.ship, max_wait_s, has_key=has_key)
 
 
 @pytest.fixture(autouse=True)
@@ -67,14 +67,14 @@ def no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(till, "PAUSE_S", 0)
 
 
-async def test_a_receipt_and_a_refusal_are_final() -> None:
+async def test_settle_treats_receipt_and_rejection_as_final() -> None:
     assert await Scripted(RECEIPT).settle() == till.Settled(RECEIPT, 0)
     found = await Scripted(SHORT).settle()
     assert found.outcome is SHORT
     assert not found.accepted
 
 
-async def test_a_reservation_is_had_however_its_answer_came() -> None:
+async def test_settle_returns_reservation_even_if_response_was_lost() -> None:
     made = Reservation(3, "held", (), None, datetime_of(0), as_of=7)
     direct = await Scripted(made).settle()
     late = await Scripted(UNKNOWN, resolved=(evolve(RECEIPT, reservations=(made,)),)).settle()
@@ -82,49 +82,49 @@ async def test_a_reservation_is_had_however_its_answer_came() -> None:
     assert direct.seq == late.seq == 7
 
 
-async def test_what_was_certainly_not_applied_is_sent_again() -> None:
+async def test_settle_retries_after_unavailable() -> None:
     found = await Scripted(NoLeader(), NoLeader(), RECEIPT).settle()
     assert found == till.Settled(RECEIPT, 0)
 
 
-async def test_an_unknown_outcome_is_asked_for_until_somebody_knows() -> None:
+async def test_settle_retries_resolve_until_outcome_is_known() -> None:
     shop = Scripted(UNKNOWN, resolved=(NoLeader(), UNKNOWN, RECEIPT))
     assert await shop.settle() == till.Settled(RECEIPT, 1)
-    assert shop.asked == ["5:1"] * 3
+    assert shop.resolved_keys == ["5:1"] * 3
 
 
-async def test_an_unknown_outcome_may_turn_out_a_refusal() -> None:
+async def test_unknown_outcome_can_resolve_to_rejection() -> None:
     found = await Scripted(UNKNOWN, resolved=(SHORT,)).settle()
     assert found.outcome is SHORT
     assert found.unknown == 1
 
 
-async def test_only_what_had_no_effect_is_sent_again() -> None:
+async def test_settle_resends_command_that_had_no_effect() -> None:
     shop = Scripted(UNKNOWN, UNKNOWN, RECEIPT, resolved=(None, None))
     assert await shop.settle() == till.Settled(RECEIPT, 2)
 
 
-async def test_a_wrong_request_is_the_callers_affair() -> None:
+async def test_settle_propagates_request_errors() -> None:
     with pytest.raises(UnknownItem):
         await Scripted(UnknownItem()).settle()
 
 
-async def test_patience_ends() -> None:
+async def test_settle_raises_last_error_after_max_wait() -> None:
     with pytest.raises(NoLeader):
-        await Scripted(NoLeader()).settle(patience_s=-1.0)
+        await Scripted(NoLeader()).settle(max_wait_s=-1.0)
     with pytest.raises(OutcomeUnknown):
-        await Scripted(UNKNOWN, resolved=(NoLeader(),)).settle(patience_s=-1.0)
+        await Scripted(UNKNOWN, resolved=(NoLeader(),)).settle(max_wait_s=-1.0)
 
 
-async def test_a_command_with_a_key_is_sent_again_after_an_unknown_outcome() -> None:
+async def test_settle_resends_keyed_command_after_unknown_outcome() -> None:
     shop = Scripted(UNKNOWN, UNKNOWN, RECEIPT)
     assert await shop.settle(has_key=True) == till.Settled(RECEIPT, 2)
-    assert shop.asked == []
+    assert shop.resolved_keys == []
     with pytest.raises(OutcomeUnknown):
-        await Scripted(UNKNOWN).settle(patience_s=-1.0, has_key=True)
+        await Scripted(UNKNOWN).settle(max_wait_s=-1.0, has_key=True)
 
 
-async def test_a_till_that_is_run_again_books_an_order_once(
+async def test_rerun_till_applies_order_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def available(sku: str, receive: int, sell: int, reference: str | None) -> object:

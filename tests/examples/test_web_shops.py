@@ -1,4 +1,4 @@
-"""The examples for FastAPI and Django. The manual shows these tests."""
+"""Tests of the FastAPI and Django examples. The manual includes these tests."""
 
 from __future__ import annotations
 
