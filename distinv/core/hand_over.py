@@ -35,7 +35,7 @@ class LeadershipTransfer:
 
     @property
     def successor(self) -> NodeId | None:
-        """The server that has been told to take over, or None."""
+        """The server that has been asked to take over, or None."""
         return self.target if self.ordered else None
 
     @property

@@ -25,6 +25,7 @@ from distinv.core.sequencer import Sequencer, Startup
 from distinv.election.api import Election
 from distinv.entry import NO_BALLOT, TERM_JUMP_MAX, Ballot, Entry, EntryKind, NodeId
 from distinv.storage.api import (
+    BirthRecord,
     EntryRecord,
     PromiseRecord,
     TruncateRecord,
@@ -190,18 +191,21 @@ class Replica(Sequencer):
         if self.log.last_index:
             self.election_adapter.on_members(self.voters, now)
         else:
-            self.birth = Bootstrap(
-                *(self_id, self.server_name, self.cluster_name, expect, recovered.birth),
-                timing=timing,
-                limits=self.limits,
-                random=self.random,
-                now=now,
-                joins=joins,
-            )
+            self._start_bootstrap(recovered.birth, expect, joins)
         self.contradicting: set[NodeId] = set()
         """Servers whose logs conflict with locally committed entries (see `contradict`)."""
         self._contradictions = Throttle(timing.alarm_us, 1)
         self._take_first_role()
+
+    def _start_bootstrap(self, record: BirthRecord, expect: int, joins: int) -> None:
+        self.birth = Bootstrap(
+            *(self.self_id, self.server_name, self.cluster_name, expect, record),
+            timing=self.timing,
+            limits=self.limits,
+            random=self.random,
+            now=self.now,
+            joins=joins,
+        )
 
     # --- methods for the roles --------------------------------------------------------------------
 

@@ -254,9 +254,7 @@ class Server:
             elif isinstance(effect, events.SendEntries):
                 self._send_entries(effect)
             elif isinstance(effect, events.Write):
-                stored = self.storage.stage(effect.records)
-                self._staged.append((effect.ticket, stored, effect.records))
-                self._start_sync()
+                self._write(effect)
             elif isinstance(effect, events.Committed):
                 self._commit = max(self._commit, effect.index)
             elif isinstance(effect, events.ReadReady):
@@ -280,6 +278,11 @@ class Server:
                 self.probes.append(effect.peer)
             else:
                 self.log_lines.append(effect.text)
+
+    def _write(self, write: events.Write) -> None:
+        stored = self.storage.stage(write.records)
+        self._staged.append((write.ticket, stored, write.records))
+        self._start_sync()
 
     def _send_entries(self, effect: events.SendEntries) -> None:
         first, node = effect.previous.index + 1, self.node
