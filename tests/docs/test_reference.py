@@ -164,8 +164,8 @@ def test_the_overview_names_every_command() -> None:
 
 
 def test_every_error_stands_in_the_table() -> None:
-    rows = table(DOCS / "inventory.md", ("error", "code", "retryable", "meaning"))
-    told = {code(row["error"]): (code(row["code"]), row["retryable"]) for row in rows}
+    rows = table(DOCS / "inventory.md", ("Error", "Code", "Retryable", "Meaning"))
+    told = {code(row["Error"]): (code(row["Code"]), row["Retryable"]) for row in rows}
     built = {
         name: (kind.code, "yes" if kind.retryable else "no")
         for name, kind in vars(errors).items()
@@ -175,9 +175,10 @@ def test_every_error_stands_in_the_table() -> None:
 
 
 def test_every_kind_of_file_stands_in_the_table_with_its_columns() -> None:
-    rows = table(DOCS / "files.md", ("kind", "needed", "may be there", "a row"))
+    required, optional = "Required columns", "Optional columns"
+    rows = table(DOCS / "files.md", ("Kind", required, optional, "Effect of a row"))
     told = {
-        code(row["kind"]): (code(row["needed"]), sorted(code(row["may be there"]).split()))
+        code(row["Kind"]): (code(row[required]), sorted(code(row[optional]).split()))
         for row in rows
     }
     with distinv.InventoryStore() as store:

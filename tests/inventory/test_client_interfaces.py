@@ -34,7 +34,7 @@ CLASSES = {"async": ASYNC, "sync": distinv.sync.InventoryClient, "store": distin
 OPTIONS = ("options", inspect.Parameter.VAR_KEYWORD, inspect.Parameter.empty)
 SHARED: dict[str, list[Parameter]] = {
     "Commands": [OPTIONS],
-    "Questions": [OPTIONS],
+    "Queries": [OPTIONS],
     "Others": [],
     "Clients": [],
 }
@@ -125,7 +125,7 @@ def test_every_method_is_documented() -> None:
 
 
 @pytest.mark.parametrize(
-    ("group", "options"), [("Commands", CommandOptions), ("Questions", ReadOptions)]
+    ("group", "options"), [("Commands", CommandOptions), ("Queries", ReadOptions)]
 )
 def test_shared_options_are_documented(group: str, options: Any) -> None:
     title, _ = groups()[group]
