@@ -87,7 +87,7 @@ async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path
     path = tmp_path / "till-7.key"
     path.write_text(write_credential(till()))
     path.chmod(0o600)
-    with pytest.raises(ConfigError, match="only the cluster key will do here: servers have it"):
+    with pytest.raises(ConfigError, match="the cluster key that the servers use is required"):
         Cluster("shop", data_dir=tmp_path / "node", key=path)
 
 
@@ -355,7 +355,7 @@ def test_credential_commands_work_across_hosts(
                 (("receive", "MUG=1"), "needs the right 'receive'"),
                 (("remove", "server-1", "--yes"), "needs the right 'operate'"),
                 (("ship", "MUG=1", "--actor", "boss"), "used with the name 'boss'"),
-                (("serve", "--data", str(tmp_path / "x")), "only the cluster key will do here"),
+                (("serve", "--data", str(tmp_path / "x")), "but the cluster key"),
             ):
                 status, said = await run(*words, *seller)
                 assert status != 0

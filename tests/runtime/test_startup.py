@@ -46,14 +46,14 @@ def on_loopback(directory: Path, **settings: Any) -> Cluster:
 @pytest.mark.parametrize(
     ("settings", "error", "text"),
     [
-        ({"election": "coin"}, PluginError, "there is no election 'coin'; choose one of: bully"),
+        ({"election": "coin"}, PluginError, "unknown election 'coin'; choose one of: bully"),
         ({"transport": "tcp"}, PluginError, "choose one of: faulty, udp"),
         ({"storage": "tape"}, PluginError, "choose one of: journal, memory"),
         ({"expect": 0}, ConfigError, "expect must be between 1 and 64"),
         ({"server_name": "a\nb"}, ConfigError, "printable text"),
         ({"server_name": "é" * 51}, ConfigError, "at most 100 bytes"),
         ({"servers": ["10.0.0.1:x"]}, ConfigError, "expected HOST:PORT"),
-        ({"key": b"short"}, ConfigError, "a cluster key has 32 bytes, not 5"),
+        ({"key": b"short"}, ConfigError, "a cluster key must be 32 bytes long, not 5"),
         ({"key": "/nowhere/key"}, ConfigError, "cannot read the key file /nowhere/key"),
     ],
 )
@@ -72,7 +72,7 @@ class AnotherBully:
 
 
 def test_two_plugins_with_the_same_name_are_rejected(tmp_path: Path) -> None:
-    with pytest.raises(PluginError, match="two plugins bring the election 'bully'"):
+    with pytest.raises(PluginError, match="two plugins provide the election 'bully'"):
         on_loopback(tmp_path, plugins=[AnotherBully()])
 
 

@@ -45,7 +45,7 @@ async def test_demo_survives_killed_server_and_log_service_failover(kind):
         command = [sys.executable, "-um", "distinv", "demo", "--orders=1000", "--log", service.url]
         async with await anyio.open_process(command, stderr=None) as demo:
             output = b""
-            while b"half-way" not in output:
+            while b"halfway" not in output:
                 output += await demo.stdout.receive()
             await service.kill_leader()
             output += b"".join([chunk async for chunk in demo.stdout])
@@ -66,7 +66,7 @@ async def test_cli_restores_to_a_log_and_recovers_after_its_rollback(kind, disti
         async with servers:
             await servers.watcher.ship({"MUG": 3})
             output = await distinv("status", "--cluster", name, "--discovery", f"log:{service.url}")
-            assert f"on the {kind} log '{name}': 1 of 1 servers serve" in output
+            assert f"on the {kind} log '{name}': 1 of 1 servers are serving" in output
             await service.roll_back()
             (server,) = servers.servers
             assert await server.wait_ended() == 3

@@ -198,7 +198,7 @@ async def test_log_outage_rejects_commands_and_shows_in_diagnostics(capsys):
         for output in (capsys.readouterr().out, findings):
             assert "server-0 cannot use the shared log 'shop': the log service is stopped" in output
             assert "no standby" in output
-        assert metrics.why_not_ready() == "the server waits for its shared log"
+        assert metrics.why_not_ready() == "the server is waiting for its shared log"
         assert metrics.registry.get_sample_value("distinv_shared_log_failing") == 1
         service.start()
         await client.ship({"MUG": 2})

@@ -186,10 +186,10 @@ def test_diagram_option_writes_the_file_and_reports_the_window(
 @pytest.mark.parametrize(
     ("options", "text"),
     [
-        (("--seed", "5", "--window", "1:2"), "add --diagram"),
-        (("--seeds", "0:2", "--diagram", "run.svg"), "need a single seed"),
+        (("--seed", "5", "--window", "1:2"), "requires --diagram"),
+        (("--seeds", "0:2", "--diagram", "run.svg"), "require a single seed"),
         (("--seed", "5", "--diagram", "missing/run.svg"), "cannot write"),
-        (("--seed", "5", "--diagram", "run.svg", "--window", "2:1"), "ends after it began"),
+        (("--seed", "5", "--diagram", "run.svg", "--window", "2:1"), "less than TO"),
         (("--seed", "5", "--diagram", "run.svg", "--window", "nan:1"), "such as 2.5:4"),
         (("--seed", "5", "--diagram", "run.svg", "--window", "4"), "such as 2.5:4"),
     ],

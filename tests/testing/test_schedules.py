@@ -234,7 +234,7 @@ def test_schedule_all_rejects_a_record_file(
 ) -> None:
     record = tmp_path / "runs.jsonl"
     assert main(["simulate", "--schedule", "all", "--record", str(record)]) == 2
-    assert "--record is for one schedule" in capsys.readouterr().err
+    assert "--record cannot be combined with --schedule all" in capsys.readouterr().err
 
 
 def test_schedule_accepts_a_modified_plan() -> None:

@@ -98,14 +98,14 @@ def test_missing_history_file_is_a_usage_error(
 def test_unknown_torture_fault_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     status, printed = torture(capsys, "--faults", "pause,gremlins")
     assert status == 2
-    assert "there is no fault 'gremlins'; choose from leader_kill," in printed["error"]["message"]
+    assert "unknown fault 'gremlins'; choose from leader_kill," in printed["error"]["message"]
 
 
 def test_empty_fault_list_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     for text in ("", " , "):
         status, printed = torture(capsys, "--faults", text)
         assert status == 2
-        assert "names no fault; choose from leader_kill, kill" in printed["error"]["message"]
+        assert "--faults is empty; choose from leader_kill, kill" in printed["error"]["message"]
 
 
 def test_leader_kills_option_requires_the_leader_kill_fault(
@@ -133,7 +133,7 @@ def test_campaign_rejects_a_server_count_out_of_range(servers: int) -> None:
         ("--duration", "0", "'0' is not a number above 0"),
         ("--leader-kills", "x", "'x' is not a whole number of at least 0"),
         ("--clients", "0", "'0' is not a whole number of at least 1"),
-        ("--loss", "half", "'half' is not a number of at least 0, below 1"),
+        ("--loss", "half", "'half' is not a probability of at least 0 and below 1"),
         ("--seed", "x", "'x' is not a whole number"),
     ],
 )
@@ -155,7 +155,7 @@ def test_check_option_rejects_campaign_options(
     write_history(path, [])
     status, printed = torture(capsys, "--check", str(path), *given)
     assert status == 2
-    assert printed["error"]["message"].startswith(f"{given[0]} does not go with --check")
+    assert printed["error"]["message"].startswith(f"{given[0]} cannot be combined with --check")
 
 
 def test_check_option_reports_whether_servers_were_compared(
