@@ -20,7 +20,7 @@ from distinv.election.bully import (
 )
 from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram
-from distinv.testing.conformance.electorate import ANSWER_US, TIMING, Electorate
+from distinv.testing.conformance.election_harness import ANSWER_US, TIMING, ElectionHarness
 
 MEMBERS = tuple(NodeId(number) for number in (1, 2, 3, 4, 5))
 
@@ -185,7 +185,7 @@ def test_malformed_bully_message_raises_bad_datagram(body: bytes) -> None:
 
 def test_bully_message_sequence_matches_the_paper() -> None:
     """The leader of five servers has crashed, and server 2 notices first."""
-    net = Electorate(Bully, 5, delays_us=range(1, 2))
+    net = ElectionHarness(Bully, 5, delays_us=range(1, 2))
     net.lead(5)
     net.kill(5)
     net.suspect([2], 5)

@@ -11,12 +11,12 @@ from distinv.election.api import ElectionContext, ElectionFactory, Nominate, Sen
 from distinv.election.bully import Bully
 from distinv.election.ring import Ring
 from distinv.entry import Ballot, NodeId
-from distinv.testing.conformance.electorate import ANSWER_US, TIMING, Electorate
+from distinv.testing.conformance.election_harness import ANSWER_US, TIMING, ElectionHarness
 
 ELECTIONS = [Bully, Ring]
 SECOND = 1_000_000
 
-electorate = partial(Electorate, insistent=False)
+electorate = partial(ElectionHarness, insistent=False)
 """No server suspects twice, so any recovery must come from the election itself."""
 
 each_election = pytest.mark.parametrize("factory", ELECTIONS)
@@ -63,7 +63,7 @@ def test_new_leader_ends_the_election_on_all_servers(factory: ElectionFactory) -
     net.suspect(net.alive(), 5)
     net.run(2 * SECOND)
     assert net.leader == 4
-    assert net.resting()
+    assert net.is_idle()
     assert {each.whom for each in net.nominations} == {4}
 
 
@@ -91,7 +91,7 @@ def test_election_ends_with_a_leader_despite_message_loss(factory: ElectionFacto
         net.suspect(net.alive(), 5)
         net.run(5 * SECOND)
         assert net.leader is not None, f"seed {seed}"
-        assert net.resting(), f"seed {seed}"
+        assert net.is_idle(), f"seed {seed}"
 
 
 @each_election
@@ -108,7 +108,7 @@ def test_crash_during_an_election_costs_only_a_round(factory: ElectionFactory) -
             net.suspect(net.alive(), 6)
             net.run(6 * SECOND)
         assert net.leader == 5, f"seed {seed}"
-        assert net.resting(), f"seed {seed}"
+        assert net.is_idle(), f"seed {seed}"
 
 
 @each_election
@@ -131,7 +131,7 @@ def test_election_against_a_healthy_leader_ends(factory: ElectionFactory) -> Non
     net.run(SECOND)
     net.lead(5)
     net.run(5 * SECOND)
-    assert net.resting()
+    assert net.is_idle()
 
 
 @each_election
@@ -149,7 +149,7 @@ def test_servers_with_a_healthy_leader_do_not_prolong_an_election(
     net.kill(1)
     net.run(40 * SECOND)
     assert len([due for due in others if due is not None]) <= 4
-    assert net.resting()
+    assert net.is_idle()
 
 
 @each_election

@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 
 from distinv.election.api import Election, ElectionContext, Nominate, SendElection
 from distinv.entry import NodeId
-from distinv.testing.conformance.electorate import ANSWER_US, TIMING, Electorate
+from distinv.testing.conformance.election_harness import ANSWER_US, TIMING, ElectionHarness
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 SECOND = 1_000_000
 
-electorate = partial(Electorate, insistent=False)
+electorate = partial(ElectionHarness, insistent=False)
 """No server suspects twice, so any recovery must come from the election itself."""
 
 

@@ -13,7 +13,7 @@ from distinv.election.api import ElectionAction, ElectionContext, Nominate, Send
 from distinv.election.ring import Ack, Elected, Phase, Ring, RingMessage, Token, decode_untrusted
 from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram
-from distinv.testing.conformance.electorate import ANSWER_US, TIMING, Electorate
+from distinv.testing.conformance.election_harness import ANSWER_US, TIMING, ElectionHarness
 
 MEMBERS = tuple(NodeId(number) for number in (1, 2, 3, 4, 5))
 
@@ -49,7 +49,7 @@ def start(election: Ring, now: int = 0) -> Token:
     return token
 
 
-def trace(net: Electorate) -> list[str]:
+def trace(net: ElectionHarness) -> list[str]:
     """Return a trace of nominations and messages other than acknowledgements. At equal times,
     nominations come first.
     """
@@ -65,7 +65,7 @@ def test_ring_message_sequence_matches_the_paper() -> None:
     """The leader has crashed and server 2 notices. Server 4 substitutes its own id, which comes
     back to it.
     """
-    net = Electorate(Ring, 5, delays_us=range(1, 2), insistent=False)
+    net = ElectionHarness(Ring, 5, delays_us=range(1, 2), insistent=False)
     net.lead(5)
     net.kill(5)
     net.suspect([2], 5)
@@ -170,7 +170,7 @@ def test_only_the_ack_of_the_current_hop_counts() -> None:
 
 def test_token_of_a_crashed_candidate_circulates_only_once() -> None:
     """Server 5 crashes while its id is circulating. No server forwards the same id twice."""
-    net = Electorate(Ring, 5, delays_us=range(1, 2), insistent=False)
+    net = ElectionHarness(Ring, 5, delays_us=range(1, 2), insistent=False)
     net.suspect([5], None)
     net.at(1, lambda: net.kill(5))
     net.run(ANSWER_US - 1)

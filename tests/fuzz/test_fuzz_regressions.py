@@ -31,9 +31,9 @@ from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.history import Effect
 from distinv.model import Change, Progress
 from distinv.testing.fuzzing.bounds import endpoint_sizes
-from distinv.testing.fuzzing.copies import forged, head_of, opened, worked_copy
 from distinv.testing.fuzzing.inbox import Insider
 from distinv.testing.fuzzing.registry import TARGETS
+from distinv.testing.fuzzing.snapshots import forged, head_of, opened, sample_store
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.batch import ClusterSettings, encode_batch
@@ -310,7 +310,7 @@ FORGED = {
 @pytest.mark.parametrize("change", FORGED)
 def test_snapshot_with_valid_digest_but_invalid_rows_is_rejected(change: str) -> None:
     """Regression: the snapshot was installed, and crashed the server at once or on each restart."""
-    data = forged(worked_copy(), lambda database: database.execute(change) and None)
+    data = forged(sample_store(), lambda database: database.execute(change) and None)
     with pytest.raises(StorageError, match=f"inconsistent: a row of|{FORGED[change]}"):
         StateMachine.from_snapshot(data, head_of(data))
 
@@ -318,14 +318,14 @@ def test_snapshot_with_valid_digest_but_invalid_rows_is_rejected(change: str) ->
 @pytest.mark.parametrize("state", [{"index": 2**52}, {"seq": 2**63 - 1}, {"time_us": 2**63 - 1}])
 def test_snapshot_with_out_of_range_counters_is_rejected(state: dict[str, int]) -> None:
     """Regression: the next command raised OverflowError."""
-    data = forged(worked_copy(), lambda database: None, **state)
+    data = forged(sample_store(), lambda database: None, **state)
     with pytest.raises(StorageError, match="out of range"):
         StateMachine.from_snapshot(data, head_of(data))
 
 
 def test_snapshot_with_non_utf8_schema_is_rejected() -> None:
     """Regression: decoding SQLite's error message raised UnicodeDecodeError."""
-    data = worked_copy().replace(b"CREATE TABLE sessions", b"CREATE TABLE sess\xff\xfens")
+    data = sample_store().replace(b"CREATE TABLE sessions", b"CREATE TABLE sess\xff\xfens")
     with pytest.raises(StorageError, match="damaged"):
         StateMachine.from_snapshot(data, head_of(data))
 
@@ -341,7 +341,7 @@ def test_snapshot_with_non_utf8_schema_is_rejected() -> None:
 )
 def test_ledger_query_detects_a_corrupt_ledger(change: str) -> None:
     """Regression: the query raised AssertionError or DecodeError, or looped forever."""
-    data = forged(worked_copy(), lambda database: database.execute(change) and None)
+    data = forged(sample_store(), lambda database: database.execute(change) and None)
     machine = StateMachine.from_snapshot(data, head_of(data))
     with pytest.raises(StorageError, match="damaged"):
         machine.query(query_builders.ledger(sku="apple", limit=1_000).encode())
@@ -350,7 +350,7 @@ def test_ledger_query_detects_a_corrupt_ledger(change: str) -> None:
 def test_reservation_missing_from_its_table_raises_storage_error() -> None:
     """Regression: an AssertionError made the server report corruption as an internal bug."""
     change = "DELETE FROM reservations WHERE state >= 3"
-    data = forged(worked_copy(), lambda database: database.execute(change) and None)
+    data = forged(sample_store(), lambda database: database.execute(change) and None)
     machine = StateMachine.from_snapshot(data, head_of(data))
     with pytest.raises(StorageError, match="reservation 1 is missing"):
         machine.query(query_builders.list_reservations(reference="cart-1").encode())
@@ -359,7 +359,7 @@ def test_reservation_missing_from_its_table_raises_storage_error() -> None:
 @pytest.mark.parametrize("table", ["reservations", "counts"])
 def test_verify_reports_undecodable_rows(table: str) -> None:
     """Regression: `distinv verify` raised DecodeError."""
-    with closing(opened(worked_copy())) as database:
+    with closing(opened(sample_store())) as database:
         database.execute(f"UPDATE {table} SET body = x'c1'")
         found = list(untrusted_problems(database, read_state(database), Limits()))
     assert [each for each in found if "cannot be read" in each]

@@ -37,7 +37,7 @@ from distinv.multicast.frames import (
 )
 from distinv.multicast.group import GroupMulticast, group
 from distinv.multicast.group_receiver import GroupReceiver
-from distinv.testing.conformance.assembly import Assembly
+from distinv.testing.conformance.multicast_harness import MulticastHarness
 
 MS = 1_000
 SECOND = 1_000 * MS
@@ -45,7 +45,7 @@ SENDER = NodeId(1)
 SEGMENTS = (LAST, PART)
 
 
-class Net(Assembly):
+class Net(MulticastHarness):
     """A network that checks every server's invariants at each step, and counts what server 1
     sends.
     """
@@ -85,10 +85,10 @@ class Net(Assembly):
             elif frame is not None and frame.kind == ACK and frame.content:
                 self.asked[source] += 1
 
-    def _hear(self, source: NodeId, to: NodeId, body: bytes) -> None:
+    def _receive(self, source: NodeId, to: NodeId, body: bytes) -> None:
         frame = parse_frame_untrusted(body)
         if frame is None or not self.drop(to, frame):
-            super()._hear(source, to, body)
+            super()._receive(source, to, body)
 
     def settle(self) -> None:
         """Send a few messages, so that every server that can be grouped is grouped."""
@@ -293,7 +293,7 @@ def test_peer_that_loses_multicast_uses_its_link_and_later_rejoins() -> None:
     def send_to_group(source: NodeId, action: Group) -> None:
         for to in net.machines:
             if to != source and not (deaf["now"] and to == 4):
-                net.at(net.now + 300, partial(net._hear, source, to, action.body))
+                net.at(net.now + 300, partial(net._receive, source, to, action.body))
 
     net._group = send_to_group  # type: ignore[method-assign]
     for number in range(600):

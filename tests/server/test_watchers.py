@@ -12,7 +12,7 @@ from distinv.entry import Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Change, Progress
 from distinv.server.watchers import Watchers
-from distinv.testing.fuzzing.copies import head_of, worked_copy
+from distinv.testing.fuzzing.snapshots import head_of, sample_store
 from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_batch, session_id
 from distinv.wire.messages import Query
 
@@ -96,7 +96,7 @@ def test_watcher_over_the_limit_is_not_held() -> None:
 
 def test_installed_snapshot_wakes_watchers() -> None:
     """Otherwise watchers would see the changes only after the next command or a poll timeout."""
-    copy = worked_copy()
+    copy = sample_store()
     head = head_of(copy)
     server = start(new_network(), 2, log_of(7, 1, has_client_data=False, voters=3))
     watchers = server.engine._watchers

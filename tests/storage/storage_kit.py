@@ -12,7 +12,7 @@ from distinv.storage.api import Recovered
 from distinv.storage.files import Files
 from distinv.storage.format import SECTOR_BYTES
 from distinv.storage.journal import Journal
-from distinv.testing.conformance.written import Contents, contents_of
+from distinv.testing.conformance.storage_fixtures import Contents, contents_of
 
 SMALL_SEGMENT = 8 * SECTOR_BYTES
 

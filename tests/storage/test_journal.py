@@ -24,7 +24,13 @@ from distinv.storage.format import (
 from distinv.storage.index import JournalState
 from distinv.storage.journal import journal_storage
 from distinv.storage.scan import scan
-from distinv.testing.conformance.written import BIRTH, IDENTITY, PROMISE, log_of, records_of
+from distinv.testing.conformance.storage_fixtures import (
+    BOOTSTRAP,
+    IDENTITY,
+    PROMISE,
+    log_of,
+    records_of,
+)
 
 
 def segments(path: Path) -> list[int]:
@@ -44,7 +50,7 @@ def test_journal_works_with_default_settings(tmp_path: Path) -> None:
 
 def test_journal_spans_many_segments(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
-    storage.commit([IDENTITY, PROMISE, BIRTH])
+    storage.commit([IDENTITY, PROMISE, BOOTSTRAP])
     entries = log_of(*(bytes([size % 251]) * (size * 7 % 1_900) for size in range(150)))
     for entry in entries:
         storage.commit(records_of([entry]))
@@ -54,7 +60,7 @@ def test_journal_spans_many_segments(tmp_path: Path) -> None:
     assert set(segments(tmp_path)) == {SMALL_SEGMENT}
     storage, recovered = reopened(tmp_path)
     assert list(recovered.entries) == entries
-    assert recovered.birth == BIRTH
+    assert recovered.birth == BOOTSTRAP
     assert storage.read(70, 99, 1 << 20) == entries[69:99]
     storage.close()
 

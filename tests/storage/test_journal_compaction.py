@@ -32,8 +32,8 @@ from distinv.storage.api import (
     TruncateRecord,
 )
 from distinv.storage.journal import Journal
-from distinv.testing.conformance.written import (
-    BIRTH,
+from distinv.testing.conformance.storage_fixtures import (
+    BOOTSTRAP,
     IDENTITY,
     PROMISE,
     base_at,
@@ -47,7 +47,7 @@ def filled(path: Path, count: int = 20, size_bytes: int = 900) -> list[Entry]:
     """Write and close a journal with `count` entries, two or three per segment."""
     entries = log_of(*(bytes([number]) * size_bytes for number in range(count)))
     storage, _ = reopened(path)
-    storage.commit([IDENTITY, PROMISE, BIRTH])
+    storage.commit([IDENTITY, PROMISE, BOOTSTRAP])
     for entry in entries:
         storage.commit(records_of([entry]))
     storage.close()
@@ -74,7 +74,7 @@ def test_segments_below_the_base_are_deleted(kept: int, tmp_path: Path) -> None:
     after = segment_names(tmp_path)
     assert after == before[-len(after) :], "only the oldest segments may be deleted"
     assert len(after) <= 3 + kept // 2
-    expected = (tuple(entries[20 - kept :]), BIRTH, base, PROMISE.ballot)
+    expected = (tuple(entries[20 - kept :]), BOOTSTRAP, base, PROMISE.ballot)
     found, _ = read_back(tmp_path)
     assert (found.entries, found.birth, found.base, found.promised) == expected
 

@@ -17,7 +17,7 @@ from distinv.errors import CorruptLog, StorageError
 from distinv.storage.api import Record
 from distinv.storage.files import Files
 from distinv.storage.journal import Journal
-from distinv.testing.conformance.written import IDENTITY, PROMISE, log_of, records_of
+from distinv.testing.conformance.storage_fixtures import IDENTITY, PROMISE, log_of, records_of
 
 
 def rejects_all_calls(storage: Journal) -> bool:

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from storage_kit import read_back, reopened, segment_names
 
-from distinv.testing.conformance.written import IDENTITY, compacting, log_of, records_of
+from distinv.testing.conformance.storage_fixtures import IDENTITY, compacting, log_of, records_of
 
 WRITER = """
 import sys
 from storage_kit import journal
-from distinv.testing.conformance.written import IDENTITY, log_of, records_of
+from distinv.testing.conformance.storage_fixtures import IDENTITY, log_of, records_of
 from distinv.storage.files import Files
 
 storage = journal(sys.argv[1], Files())
@@ -29,7 +29,7 @@ for entry in log_of(*(b"x" * (number * 37 % 1_500) for number in range(3_000))):
 COMPACTING_WRITER = """
 import sys
 from storage_kit import journal
-from distinv.testing.conformance.written import compacting
+from distinv.testing.conformance.storage_fixtures import compacting
 from distinv.storage.files import Files
 
 storage = journal(sys.argv[1], Files())

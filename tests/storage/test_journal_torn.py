@@ -23,9 +23,9 @@ from distinv.storage.format import (
     encode_write,
 )
 from distinv.storage.scan import Scan, scan
-from distinv.testing.conformance.written import (
+from distinv.testing.conformance.storage_fixtures import (
     BALLOT,
-    BIRTH,
+    BOOTSTRAP,
     IDENTITY,
     PROMISE,
     base_at,
@@ -50,7 +50,7 @@ def within_a_segment(path: Path, files: CrashingFiles) -> list[Record]:
     return [
         PromiseRecord(Ballot(9, 9)),
         *records_of(log_of(b"x" * 900, b"y" * 500, after=first[-1].position)),
-        BIRTH,
+        BOOTSTRAP,
     ]
 
 
@@ -58,7 +58,7 @@ def as_the_first_of_a_segment(path: Path, files: CrashingFiles) -> list[Record]:
     storage = journal(path, files)
     storage.recover()
     first = log_of(b"x" * 1_000, b"y" * 1_000)
-    storage.commit([IDENTITY, PROMISE, BIRTH, *records_of(first)])
+    storage.commit([IDENTITY, PROMISE, BOOTSTRAP, *records_of(first)])
     storage.close()
     return records_of(log_of(b"z" * 1_700, after=first[-1].position))
 
@@ -300,12 +300,12 @@ def forged(path: Path, write: Callable[[Scan], bytes]) -> str:
     return verdict({file.name: file.read_bytes() for file in (path / "journal").iterdir()})
 
 
-BIRTH_BYTES = encode_record(BIRTH, PROMISE.ballot)
+BIRTH_BYTES = encode_record(BOOTSTRAP, PROMISE.ballot)
 
 
 def record_around(body: bytes) -> bytes:
     """Wrap any body in a record with a valid checksum."""
-    head = len(body).to_bytes(4, "big") + encode_record(BIRTH, BALLOT)[8:24]
+    head = len(body).to_bytes(4, "big") + encode_record(BOOTSTRAP, BALLOT)[8:24]
     return crc32(head + body).to_bytes(4, "big") + head + body
 
 
@@ -321,7 +321,7 @@ def test_valid_forged_write_is_accepted(tmp_path: Path) -> None:
     ("what", "previous", "body"),
     [
         ("wrong previous hash", bytes(16), BIRTH_BYTES),
-        ("wrong promise", None, encode_record(BIRTH, Ballot(9, 9))),
+        ("wrong promise", None, encode_record(BOOTSTRAP, Ballot(9, 9))),
         (
             "non-consecutive entry",
             None,
@@ -395,7 +395,7 @@ def test_valid_opening_is_accepted(tmp_path: Path) -> None:
         {"before": Position(1, BALLOT, bytes(16))},
         {"node": 8},
         {"cluster_name": "other"},
-        {"birth": BIRTH},
+        {"birth": BOOTSTRAP},
         {"base": base_at(Position(1, BALLOT, bytes(16)))},
     ],
 )
@@ -415,7 +415,7 @@ def test_segment_without_opening_is_detected(tmp_path: Path) -> None:
     first.recover()
     first.close()
     segment = tmp_path / "journal" / "0000000001.segment"
-    write, _ = encode_write(1, 0, bytes(16), encode_record(BIRTH, NO_BALLOT))
+    write, _ = encode_write(1, 0, bytes(16), encode_record(BOOTSTRAP, NO_BALLOT))
     data = segment.read_bytes()
     contents = {segment.name: data[:SECTOR_BYTES] + write + data[SECTOR_BYTES + len(write) :]}
     assert verdict(contents) == "corrupt"
@@ -425,7 +425,7 @@ def test_opening_preserves_all_state_except_entries(tmp_path: Path) -> None:
     """Compaction relies on this: earlier segments without entries can be deleted."""
     storage = journal(tmp_path)
     storage.recover()
-    storage.commit([IDENTITY, PROMISE, BIRTH])
+    storage.commit([IDENTITY, PROMISE, BOOTSTRAP])
     for number in range(40):
         storage.commit([PromiseRecord(Ballot(10, number))])
     storage.close()

@@ -18,9 +18,9 @@ from distinv.storage.format import (
     encode_record,
     encode_write,
 )
-from distinv.testing.conformance.written import (
+from distinv.testing.conformance.storage_fixtures import (
     BALLOT,
-    BIRTH,
+    BOOTSTRAP,
     IDENTITY,
     PROMISE,
     base_at,
@@ -30,7 +30,7 @@ from distinv.testing.conformance.written import (
 )
 
 ENTRIES = log_of(b"a" * 600, b"b" * 1_700, b"c" * 300)
-WHOLE = (IDENTITY.node, BALLOT, tuple(ENTRIES), BIRTH, None)
+WHOLE = (IDENTITY.node, BALLOT, tuple(ENTRIES), BOOTSTRAP, None)
 
 
 class FirstOpening(msgspec.Struct, frozen=True, array_like=True, tag=100):
@@ -53,11 +53,13 @@ def directory_of_version_1(path: Path, *, torn: bool = False) -> None:
     """Create a version 1 journal with two used segments and a preallocated third."""
     opening = FirstOpening(NO_HASH, ORIGIN, None, None, BirthRecord(None, ()))
     body = encode_record(opening, NO_BALLOT) + encode_record(IDENTITY, NO_BALLOT)
-    body += b"".join(encode_record(each, BALLOT) for each in (PROMISE, BIRTH))
+    body += b"".join(encode_record(each, BALLOT) for each in (PROMISE, BOOTSTRAP))
     first, digest = encode_write(1, 0, NO_HASH, body)
     body = b"".join(encode_record(each, BALLOT) for each in records_of(ENTRIES[:1]))
     second, digest = encode_write(2, 1, digest, body)
-    opening = FirstOpening(digest, ENTRIES[0].position, IDENTITY.node, IDENTITY.cluster_name, BIRTH)
+    opening = FirstOpening(
+        digest, ENTRIES[0].position, IDENTITY.node, IDENTITY.cluster_name, BOOTSTRAP
+    )
     body = encode_record(opening, BALLOT)
     body += b"".join(encode_record(each, BALLOT) for each in records_of(ENTRIES[1:]))
     third, digest = encode_write(3, 2, digest, body)
@@ -125,7 +127,7 @@ def test_version_1_journal_can_be_compacted(at: int, tmp_path: Path) -> None:
     assert versions(tmp_path)[: 4 - at] == ([1, 2] if at == 1 else [2])[: 4 - at]
     storage, recovered = reopened(tmp_path)
     found = contents_of(recovered)
-    assert (found.base, found.entries, found.birth) == (base, tuple(ENTRIES[at:]), BIRTH)
+    assert (found.base, found.entries, found.birth) == (base, tuple(ENTRIES[at:]), BOOTSTRAP)
     storage.commit(records_of(log_of(b"d", after=ENTRIES[-1].position)))
     storage.close()
     assert [entry.index for entry in read_back(tmp_path)[0].entries] == list(range(at + 1, 5))

@@ -8,7 +8,7 @@ from distinv.entry import NO_BALLOT, Ballot
 from distinv.errors import CorruptLog, StorageError
 from distinv.storage.api import PromiseRecord, TruncateRecord
 from distinv.storage.memory import MemoryStorage
-from distinv.testing.conformance.written import (
+from distinv.testing.conformance.storage_fixtures import (
     BALLOT,
     IDENTITY,
     PROMISE,

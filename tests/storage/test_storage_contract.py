@@ -18,13 +18,13 @@ from distinv.storage.api import (
     TruncateRecord,
 )
 from distinv.storage.memory import MemoryStorage
-from distinv.testing.conformance.written import (
+from distinv.testing.conformance.storage_fixtures import (
     BALLOT,
-    BIRTH,
+    BOOTSTRAP,
     IDENTITY,
     PROMISE,
+    invalid_commits,
     log_of,
-    misfits,
     records_of,
 )
 
@@ -64,19 +64,19 @@ def test_committed_records_survive_a_restart(reopen: Reopen) -> None:
     entries = log_of(b"", b"one", b"x" * 700)
     storage.commit([IDENTITY])
     storage.commit([PROMISE, *records_of(entries[:2])])
-    storage.commit([BIRTH, *records_of(entries[2:])])
+    storage.commit([BOOTSTRAP, *records_of(entries[2:])])
     recovered = reopen().recover()
     assert (recovered.node, recovered.cluster_name) == (IDENTITY.node, IDENTITY.cluster_name)
     assert recovered.promised == BALLOT
     assert list(recovered.entries) == entries
-    assert recovered.birth == BIRTH
+    assert recovered.birth == BOOTSTRAP
     assert not recovered.torn
 
 
 def test_latest_promise_and_bootstrap_record_win(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
-    storage.commit([IDENTITY, PROMISE, PromiseRecord(Ballot(2**63 - 1, 2**63 - 1)), BIRTH])
+    storage.commit([IDENTITY, PROMISE, PromiseRecord(Ballot(2**63 - 1, 2**63 - 1)), BOOTSTRAP])
     storage.commit([BirthRecord(None, (1,))])
     recovered = reopen().recover()
     assert recovered.promised == Ballot(2**63 - 1, 2**63 - 1)
@@ -144,7 +144,7 @@ def test_read_rejects_range_outside_the_log(reopen: Reopen, first: int, last: in
     assert storage.read(1, 2, 1_000) == log_of(b"a", b"b"), "a failed read must be harmless"
 
 
-@pytest.mark.parametrize(("what", "misfit"), misfits().items())
+@pytest.mark.parametrize(("what", "misfit"), invalid_commits().items())
 def test_inconsistent_record_stops_the_storage(
     reopen: Reopen, what: str, misfit: list[Record]
 ) -> None:

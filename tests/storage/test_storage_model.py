@@ -23,7 +23,7 @@ from distinv.storage.api import (
     TruncateRecord,
 )
 from distinv.storage.memory import MemoryStorage
-from distinv.testing.conformance.written import base_at, contents_of
+from distinv.testing.conformance.storage_fixtures import base_at, contents_of
 
 ballots = st.builds(Ballot, st.integers(1, 2**63 - 1), st.integers(1, 2**63 - 1))
 births = st.builds(

@@ -19,7 +19,7 @@ from distinv.runtime import storage_thread
 from distinv.runtime.storage_thread import StorageThread
 from distinv.storage.api import Record, Recovered
 from distinv.storage.memory import MemoryStorage
-from distinv.testing.conformance.written import PROMISE, log_of, records_of
+from distinv.testing.conformance.storage_fixtures import PROMISE, log_of, records_of
 
 
 class GatedStorage:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from distinv.testing.conformance.written import COPY_TRIES, copy_live
+from distinv.testing.conformance.storage_fixtures import COPY_TRIES, copy_live
 
 
 def test_copy_live_picks_up_a_file_renamed_during_the_copy(

@@ -21,7 +21,7 @@ from distinv.multicast.api import (
 from distinv.multicast.fanout import Fanout, fanout
 from distinv.multicast.group import group
 from distinv.testing import MulticastSuite
-from distinv.testing.conformance.assembly import Assembly, _are_prefixes
+from distinv.testing.conformance.multicast_harness import MulticastHarness, _are_prefixes
 from distinv.testing.simulator.injected_bugs import CANARY, INJECTED_BUGS
 
 TestFanout = MulticastSuite.of(fanout)
@@ -277,7 +277,7 @@ def test_prefix_check_of_delivered_messages(delivered: str, parts: list[str], fi
 
 
 def test_link_reset_drops_messages_in_flight() -> None:
-    net = Assembly(fanout, 2)
+    net = MulticastHarness(fanout, 2)
     net.send(1, b"lost")
     net.reset(1, 2)
     net.send(1, b"heard")

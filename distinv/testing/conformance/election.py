@@ -10,7 +10,12 @@ import pytest
 from distinv.config import SECOND
 from distinv.election.api import ElectionFactory
 from distinv.entry import Ballot, NodeId
-from distinv.testing.conformance.electorate import ANSWER_US, BODY_BYTES_MAX, TIMING, Electorate
+from distinv.testing.conformance.election_harness import (
+    ANSWER_US,
+    BODY_BYTES_MAX,
+    TIMING,
+    ElectionHarness,
+)
 from distinv.testing.conformance.suite import Suite, growth_of, noise, record_impure_calls
 from distinv.testing.simulator.simulation import simulate
 
@@ -76,7 +81,7 @@ class ElectionSuite(Suite):
 
     def test_alone_it_nominates_itself(self) -> None:
         """The only server of a cluster nominates itself."""
-        net = Electorate(self.factory, 1)
+        net = ElectionHarness(self.factory, 1)
         net.suspect([1], None)
         assert net.run_until_nominated(SECOND), (
             f"no nomination within a second; {net.format_trace()}"
@@ -171,7 +176,7 @@ class ElectionSuite(Suite):
 
     def test_one_that_does_not_vote_nominates_nobody_but_voters(self) -> None:
         """A server that is not a voter cannot lead, so it must nominate only voters."""
-        net = Electorate(self.factory, 2)
+        net = ElectionHarness(self.factory, 2)
         net.join(9, (1, 2))
         net.call(9, lambda election: election.on_suspect(NodeId(1), net.now))
         for body in self._bodies():
@@ -200,7 +205,7 @@ class ElectionSuite(Suite):
         """
         for count in (1, 2, 5):
             for after_us in (0, 1_000, ANSWER_US + 1):
-                net = Electorate(self.factory, count)
+                net = ElectionHarness(self.factory, count)
                 net.call(1, lambda election: election.on_suspect(None, net.now))  # noqa: B023
                 net.kill(*range(2, count + 1))  # No other server suspects or replies.
                 net.run(after_us)
@@ -310,7 +315,7 @@ class ElectionSuite(Suite):
     def test_garbage_is_not_remembered(self) -> None:
         """Malformed messages do not make memory grow, because a server runs for months."""
         random = Random(12)
-        net = Electorate(self.factory, 3)
+        net = ElectionHarness(self.factory, 3)
         election = net.machines[NodeId(2)]
         list(election.on_suspect(None, 0))
         real = self._bodies()
@@ -334,7 +339,7 @@ class ElectionSuite(Suite):
         """
         random = Random(13)
         real = self._bodies()
-        net = Electorate(self.factory, 5)
+        net = ElectionHarness(self.factory, 5)
         net.lead(5)
         for body in [*real, *(random.randbytes(20) for _ in range(20))]:
             for to in (1, 2, 3, 4, 5):
@@ -366,18 +371,18 @@ class ElectionSuite(Suite):
 
     def _leaderless(
         self, count: int, *, seed: int = 0, loss: float = 0.0, elects: bool = False
-    ) -> Electorate:
+    ) -> ElectionHarness:
         """Return a cluster whose leader, the highest id, has just crashed.
 
         If `count` is 1, the only server stays alive.
         """
-        net = Electorate(self.factory, count, seed=seed, loss=loss, elects=elects)
+        net = ElectionHarness(self.factory, count, seed=seed, loss=loss, elects=elects)
         if count > 1:
             net.lead(count)
             net.kill(count)
         return net
 
-    def _run_with_faults(self, *, seed: int) -> Electorate:
+    def _run_with_faults(self, *, seed: int) -> ElectionHarness:
         """Run a scenario with message loss, crashes and a change of voters."""
         net = self._leaderless(5, seed=seed, loss=0.2, elects=True)
         net.suspect(net.alive(), 5, within_us=50_000)
@@ -399,8 +404,8 @@ class ElectionSuite(Suite):
         net.run(SECOND)
         return list(dict.fromkeys(send.body for _, _, send in net.sends))[:200]
 
-    def _in_state(self, state: str) -> Electorate:
-        net = Electorate(self.factory, 3)
+    def _in_state(self, state: str) -> ElectionHarness:
+        net = ElectionHarness(self.factory, 3)
         if state == "electing":
             net.call(2, lambda election: election.on_suspect(NodeId(3), 0))
         elif state == "following":

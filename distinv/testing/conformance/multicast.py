@@ -10,7 +10,7 @@ import pytest
 from distinv.config import SECOND
 from distinv.entry import NodeId
 from distinv.multicast.api import MulticastFactory
-from distinv.testing.conformance.assembly import Assembly
+from distinv.testing.conformance.multicast_harness import MulticastHarness
 from distinv.testing.conformance.suite import Suite, growth_of, noise, record_impure_calls
 from distinv.testing.simulator.simulation import simulate
 
@@ -42,7 +42,7 @@ class MulticastSuite(Suite):
     @pytest.mark.parametrize("count", [1, 2, 3, 5])
     def test_without_faults_everything_arrives(self, count: int) -> None:
         """Without faults, each message is delivered once and in order, to its recipients only."""
-        net = Assembly(self.factory, count)
+        net = MulticastHarness(self.factory, count)
         net.send_many(MESSAGES)
         net.run(TIMEOUT_US)
         net.check()
@@ -50,7 +50,7 @@ class MulticastSuite(Suite):
 
     def test_bodies_of_any_size_arrive(self) -> None:
         """Messages of any size are delivered, from a 50-byte heartbeat to a 1 MiB batch."""
-        net = Assembly(self.factory, 3)
+        net = MulticastHarness(self.factory, 3)
         for size in (0, 1, 50, 1_200, 40_000, 1 << 20):
             net.send(1, b"%d " % size + bytes(size))
         net.run(TIMEOUT_US)
@@ -59,7 +59,7 @@ class MulticastSuite(Suite):
 
     def test_equal_bodies_are_different_messages(self) -> None:
         """Equal messages are not deduplicated, because consecutive heartbeats can be identical."""
-        net = Assembly(self.factory, 3)
+        net = MulticastHarness(self.factory, 3)
         for _ in range(10):
             net.send(1, b"still here")
         net.run(TIMEOUT_US)
@@ -72,7 +72,9 @@ class MulticastSuite(Suite):
         Links remain reliable. The plugin may stall, but must not skip a message.
         """
         for seed in range(12):
-            net = Assembly(self.factory, 4, seed=seed, loss=0.1 * (seed % 4), reordering=True)
+            net = MulticastHarness(
+                self.factory, 4, seed=seed, loss=0.1 * (seed % 4), reordering=True
+            )
             net.send_many(MESSAGES)
             net.run(TIMEOUT_US)
             net.check()
@@ -84,7 +86,9 @@ class MulticastSuite(Suite):
         gap at that point, but later messages must again be consecutive.
         """
         for seed in range(12):
-            net = Assembly(self.factory, 3, seed=seed, loss=0.1 * (seed % 3), reordering=True)
+            net = MulticastHarness(
+                self.factory, 3, seed=seed, loss=0.1 * (seed % 3), reordering=True
+            )
             for _ in range(4):
                 net.send_many(MESSAGES // 4)
                 net.run(net.now + net.random.randrange(3_000))
@@ -94,7 +98,7 @@ class MulticastSuite(Suite):
 
     def test_after_a_lost_link_it_goes_on(self) -> None:
         """Delivery to a peer resumes after a link reset. The core repairs the gap."""
-        net = Assembly(self.factory, 3)
+        net = MulticastHarness(self.factory, 3)
         net.send_many(5)
         net.run(SECOND)
         net.reset(1, 2)
@@ -107,7 +111,7 @@ class MulticastSuite(Suite):
 
     def test_a_peer_that_comes_later_hears_all_from_then_on(self) -> None:
         """A peer that joins later receives every message sent to it from then on."""
-        net = Assembly(self.factory, 4)
+        net = MulticastHarness(self.factory, 4)
         for number in range(6):
             net.send(1, b"to two %d" % number, peers=(2, 3))
         net.run(SECOND)
@@ -142,7 +146,7 @@ class MulticastSuite(Suite):
         A deadline that stays due would make the server spin.
         """
         for loss in (0.0, 0.5, 1.0):
-            net = Assembly(self.factory, 3, loss=loss)
+            net = MulticastHarness(self.factory, 3, loss=loss)
             net.send_many(MESSAGES)
             net.run(TIMEOUT_US, late_us=SECOND)  # The harness checks each deadline.
             net.check()
@@ -156,7 +160,7 @@ class MulticastSuite(Suite):
         multicast plugin.
         """
         random = Random(11)
-        net = Assembly(self.factory, 3)
+        net = MulticastHarness(self.factory, 3)
         net.send_many(5)
         net.run(TIMEOUT_US)
         for body in noise(random, net.bodies()):
@@ -172,7 +176,7 @@ class MulticastSuite(Suite):
     def test_garbage_is_not_remembered_without_bound(self) -> None:
         """Malformed messages use only bounded memory, because a server runs for months."""
         random = Random(12)
-        net = Assembly(self.factory, 3)
+        net = MulticastHarness(self.factory, 3)
         net.send_many(5)
         net.run(TIMEOUT_US)
         multicast, real = net.machines[NodeId(2)], net.bodies()
@@ -199,8 +203,8 @@ class MulticastSuite(Suite):
 
     # --- helpers ------------------------------------------------------------------------------
 
-    def _run_with_faults(self, *, seed: int) -> Assembly:
-        net = Assembly(self.factory, 4, seed=seed, loss=0.2, reordering=True)
+    def _run_with_faults(self, *, seed: int) -> MulticastHarness:
+        net = MulticastHarness(self.factory, 4, seed=seed, loss=0.2, reordering=True)
         net.send_many(MESSAGES)
         net.run(SECOND)
         net.reset(1, 2)

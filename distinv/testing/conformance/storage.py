@@ -25,10 +25,9 @@ from distinv.storage.api import (
     StorageFactory,
     TruncateRecord,
 )
-from distinv.testing.conformance.suite import Suite
-from distinv.testing.conformance.written import (
+from distinv.testing.conformance.storage_fixtures import (
     BALLOT,
-    BIRTH,
+    BOOTSTRAP,
     EMPTY,
     IDENTITY,
     PROMISE,
@@ -44,13 +43,14 @@ from distinv.testing.conformance.written import (
     end_of,
     files_in,
     flip_bit,
+    invalid_commits,
     killed_after,
     log_of,
-    misfits,
     records_of,
     summarize,
     written_blocks,
 )
+from distinv.testing.conformance.suite import Suite
 
 LARGE_BYTES = 3 << 20
 """Size of a large commit. One turn may write several batches of 1 MiB each."""
@@ -100,8 +100,8 @@ class StorageSuite(Suite):
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY])
             storage.commit([PROMISE, *records_of(entries[:2])])
-            storage.commit([BIRTH, *records_of(entries[2:])])
-        whole = Contents(7, "shop «süd»", BALLOT, tuple(entries), BIRTH, None)
+            storage.commit([BOOTSTRAP, *records_of(entries[2:])])
+        whole = Contents(7, "shop «süd»", BALLOT, tuple(entries), BOOTSTRAP, None)
         compare("after a restart", self._recover(tmp_path), whole)
 
     def test_the_last_promise_and_the_last_birth_count(self, tmp_path: Path) -> None:
@@ -111,7 +111,7 @@ class StorageSuite(Suite):
         """
         highest = Ballot(2**63 - 1, 2**63 - 1)
         with self._open(tmp_path) as (storage, _):
-            storage.commit([IDENTITY, PROMISE, PromiseRecord(highest), BIRTH])
+            storage.commit([IDENTITY, PROMISE, PromiseRecord(highest), BOOTSTRAP])
             storage.commit([BirthRecord(None, (1,))])
         found = self._recover(tmp_path)
         assert found.promised == highest, f"recovered {found.promised}, expected promise {highest}"
@@ -239,7 +239,7 @@ class StorageSuite(Suite):
         new = log_of(b"x" * 700, b"y" * 700, b"z", after=base.position, ballot=Ballot(4, 8))
         first = base.position.index + 1
         with self._open(tmp_path) as (storage, _):
-            storage.commit([IDENTITY, PROMISE, BIRTH])
+            storage.commit([IDENTITY, PROMISE, BOOTSTRAP])
             for entry in old:
                 storage.commit(records_of([entry]))
             storage.commit([base])
@@ -249,7 +249,7 @@ class StorageSuite(Suite):
             storage.commit(records_of(new[:2]))
             storage.commit([TruncateRecord(first), *records_of(new[1:])])
             assert storage.read(first, first + 2, 10_000) == new, "read() returned wrong entries"
-        whole = Contents(7, "shop «süd»", BALLOT, tuple(new), BIRTH, base)
+        whole = Contents(7, "shop «süd»", BALLOT, tuple(new), BOOTSTRAP, base)
         compare("after a new base", self._recover(tmp_path), whole)
 
     def test_one_commit_may_move_the_base_among_other_records(self, tmp_path: Path) -> None:
@@ -394,7 +394,9 @@ class StorageSuite(Suite):
         first = log_of(b"a")
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, *records_of(first)])
-            assert_rejected(storage, what, lambda: storage.commit([PROMISE, *misfits()[what]]))
+            assert_rejected(
+                storage, what, lambda: storage.commit([PROMISE, *invalid_commits()[what]])
+            )
             assert_rejected(
                 storage, "a commit after a failed one", lambda: storage.commit([PROMISE])
             )

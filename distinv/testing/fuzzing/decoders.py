@@ -29,7 +29,7 @@ from distinv.multicast.frames import (
     parse_ranges_untrusted,
 )
 from distinv.multicast.group import group
-from distinv.testing.conformance.assembly import Assembly
+from distinv.testing.conformance.multicast_harness import MulticastHarness
 from distinv.testing.fuzzing.corpus import captured, captured_seal, sample_queries, work
 from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
@@ -284,7 +284,7 @@ class _Group:
 
 
 def _make_group(seed: int) -> Fuzz:
-    net = Assembly(group, 3, seed=seed, loss=0.2)
+    net = MulticastHarness(group, 3, seed=seed, loss=0.2)
     net.send_many(30)
     net.run(1_000_000)
     return Decoding(seed, net.bodies(), _Group(seed).take, BadDatagram, packed=False)

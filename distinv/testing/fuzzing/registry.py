@@ -10,13 +10,13 @@ import distinv
 from distinv.errors import ConfigError
 from distinv.testing.fuzzing import (
     client,
-    copies,
     decoders,
     files,
     inbox,
     journals,
     links,
     shared_log,
+    snapshots,
     stores,
 )
 from distinv.testing.fuzzing.target import Target
@@ -26,7 +26,7 @@ TARGETS: dict[str, Target] = {
     for target in (
         *decoders.TARGETS,
         *stores.TARGETS,
-        *copies.TARGETS,
+        *snapshots.TARGETS,
         *journals.TARGETS,
         *shared_log.TARGETS,
         *links.TARGETS,

@@ -24,14 +24,14 @@ from distinv.multicast.api import (
     Tell,
     Unicast,
 )
-from distinv.testing.conformance.machines import Machines, format_body
+from distinv.testing.conformance.harness import Harness, format_body
 
 LATENCY_US = 300
 GROUP_BODY_BYTES_MAX = 1_100
 """Space for the multicast body in a group datagram. Larger bodies are dropped."""
 
 
-class Assembly(Machines[Multicast, MulticastAction]):
+class MulticastHarness(Harness[Multicast, MulticastAction]):
     """A simulated multicast group whose members have the ids 1 to `count`."""
 
     def __init__(
@@ -168,7 +168,7 @@ class Assembly(Machines[Multicast, MulticastAction]):
 
         def arrive() -> None:
             if self._links[source, to] == resets:
-                self._hear(source, to, action.body)
+                self._receive(source, to, action.body)
 
         self.after(LATENCY_US, arrive)
 
@@ -180,9 +180,9 @@ class Assembly(Machines[Multicast, MulticastAction]):
             for _ in range(copies if to != source else 0):
                 if self.random.random() >= self.loss:
                     delay_us = LATENCY_US + self.random.randrange(2_000 if self.reordering else 1)
-                    self.after(delay_us, self._hear, source, to, action.body)
+                    self.after(delay_us, self._receive, source, to, action.body)
 
-    def _hear(self, source: NodeId, to: NodeId, body: bytes) -> None:
+    def _receive(self, source: NodeId, to: NodeId, body: bytes) -> None:
         self.note(f"{to} receives {format_body(body)} from {source}")
         self.call(to, lambda each: each.on_message(source, body, self.now))
 

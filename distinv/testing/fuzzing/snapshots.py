@@ -88,7 +88,7 @@ def fabricated_snapshot(cluster_id: int, voter: NodeId) -> Snapshot:
 
 
 @cache
-def worked_copy() -> bytes:
+def sample_store() -> bytes:
     """Return the file contents of a store that has run the sample workload."""
     machine = machine_of(NodeId(1), 7)
     _work(machine)
@@ -228,7 +228,7 @@ def head_of(data: bytes) -> SnapshotHead:
     except (sqlite3.Error, StorageError, IndexError, UnicodeDecodeError):
         pass
     if state is None or state.voters is None:
-        with closing(opened(worked_copy())) as database:
+        with closing(opened(sample_store())) as database:
             state = read_state(database)
     assert state.voters is not None
     digest = blake2b(data, digest_size=DIGEST_BYTES).digest()
@@ -260,16 +260,16 @@ class _Snapshots(Fuzz):
 
     def __init__(self, seed: int) -> None:
         self._random = Random(f"copies {seed}")
-        self._mutator = Mutator(self._random, [worked_copy()])
+        self._mutator = Mutator(self._random, [sample_store()])
         self._limits = tight().limits
         self._fed = 0
 
     def generate(self) -> bytes:
         if self._random.random() < 0.3:
-            return self._mutator.mutate_bytes(worked_copy())
+            return self._mutator.mutate_bytes(sample_store())
         random = self._random
         corrupt = partial(_corrupt, random=random, mutator=self._mutator)
-        return forged(worked_copy(), corrupt, **_invalid_state_fields(random))
+        return forged(sample_store(), corrupt, **_invalid_state_fields(random))
 
     def feed(self, data: bytes) -> str:
         head = head_of(data)

@@ -33,7 +33,7 @@ MachineT = TypeVar("MachineT", bound=Machine)
 ActionT = TypeVar("ActionT")
 
 
-class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
+class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
     """A set of state machines, keyed by server id. Subclasses populate `machines`."""
 
     def __init__(self, seed: int) -> None:
@@ -79,7 +79,7 @@ class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
             self.now = until
         return stopped
 
-    def resting(self) -> bool:
+    def is_idle(self) -> bool:
         """Return whether no event is queued and no live server has a deadline."""
         return self._next(0) is None
 

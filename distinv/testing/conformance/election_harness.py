@@ -22,7 +22,7 @@ from distinv.election.api import (
     SendElection,
 )
 from distinv.entry import Ballot, NodeId
-from distinv.testing.conformance.machines import Machines, format_body
+from distinv.testing.conformance.harness import Harness, format_body
 
 TIMING = Timing()
 ANSWER_US = TIMING.election_answer_us
@@ -42,7 +42,7 @@ class Nomination:
     whom: NodeId
 
 
-class Electorate(Machines[Election, ElectionAction]):
+class ElectionHarness(Harness[Election, ElectionAction]):
     """A simulated cluster of voters with the ids 1 to `count`, all alive and idle at time 0.
 
     If `insistent` is true, servers repeat `on_suspect` while there is no leader. Otherwise the

@@ -38,7 +38,7 @@ IDENTITY = IdentityRecord(7, "shop «süd»")
 BALLOT = Ballot(3, 7)
 PROMISE = PromiseRecord(BALLOT)
 VOTERS = VoterSet("shop «süd»", 99, (Voter(7, "north"), Voter(8, "süd")))
-BIRTH = BirthRecord(VOTERS, (5, 6))
+BOOTSTRAP = BirthRecord(VOTERS, (5, 6))
 BLOCK_BYTES = 512
 COPY_TRIES = 100
 STEPS_BEFORE_KILL = 10
@@ -121,8 +121,8 @@ def commits() -> list[tuple[list[Record], Contents]]:
     later = log_of(*(bytes([number]) * 300 for number in range(6)), after=after, ballot=ballot)
     now = EMPTY._replace(node=7, cluster_name="shop «süd»")
     history: list[tuple[list[Record], Contents]] = [([IDENTITY], now)]
-    now = now._replace(birth=BIRTH)
-    history.append(([BIRTH], now))
+    now = now._replace(birth=BOOTSTRAP)
+    history.append(([BOOTSTRAP], now))
     now = now._replace(promised=BALLOT, entries=tuple(entries[:2]))
     history.append(([PROMISE, *records_of(entries[:2])], now))
     now = now._replace(entries=tuple(entries))
@@ -159,7 +159,7 @@ def compacting(count: int) -> list[tuple[list[Record], Contents]]:
     return history
 
 
-def misfits() -> dict[str, list[Record]]:
+def invalid_commits() -> dict[str, list[Record]]:
     first, second, third = log_of(b"a", b"b", b"c")
     altered = Entry(2, BALLOT, 10, 2, b"not b", second.hash)
     base = base_at(third.position)
