@@ -4,8 +4,18 @@ from __future__ import annotations
 
 import sys
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import wraps
 from importlib import import_module
+from inspect import iscoroutinefunction, signature
+from typing import Any, TypeVar
+
+_Class = TypeVar("_Class", bound=type)
+
+
+def _warn(old: str, new: str) -> None:
+    """Warn at the line that called this function's caller."""
+    warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=3)
 
 
 def deprecated_aliases(
@@ -13,9 +23,9 @@ def deprecated_aliases(
 ) -> None:
     """Make old names available in a module. Each use warns, and names the replacement.
 
-    Call this at the end of the module, with its `__name__`. `names` maps an old name to the dotted
-    path of the new one. `moved_to` is for a whole module that has moved: it lists the modules that
-    now have its names, the preferred one first.
+    Call this at the end of the module, with its `__name__`. `names` maps an old name to the new
+    one, as a dotted path if it is in another module. `moved_to` is for a whole module that has
+    moved: it lists the modules that now have its names, the preferred one first.
 
     Type checkers do not see the aliases, unless the module also imports them under `TYPE_CHECKING`.
     """
@@ -32,10 +42,9 @@ def deprecated_aliases(
 
     def get(name: str) -> object:
         if name in aliases:
-            message = f"{module}.{name} is deprecated: use {aliases[name]}"
-            warnings.warn(message, DeprecationWarning, stacklevel=2)
+            _warn(f"{module}.{name}", aliases[name])
             source, _, new_name = aliases[name].rpartition(".")
-            return getattr(import_module(source), new_name)
+            return getattr(import_module(source or module), new_name)
         if get_other is None:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         return get_other(name)
@@ -43,3 +52,61 @@ def deprecated_aliases(
     namespace.update(__getattr__=get, __dir__=lambda: sorted({*list_others(), *aliases}))
     if moved:
         namespace["__all__"] = sorted(moved)  # for `from module import *`
+
+
+def renamed_members(**names: str) -> Callable[[_Class], _Class]:
+    """Return a class decorator that keeps old member names working, given as `old="new"`.
+
+    A member may be a method, a property, or a keyword-only field of an attrs class.
+    """
+
+    def decorate(cls: _Class) -> _Class:
+        for old, new in names.items():
+            setattr(cls, old, _member_alias(cls, old, new))
+        fields = {field.name for field in getattr(cls, "__attrs_attrs__", ())}
+        if arguments := {old: new for old, new in names.items() if new in fields}:
+            _accept_old_arguments(cls, arguments)
+        return cls
+
+    return decorate
+
+
+def _member_alias(cls: type, old: str, new: str) -> object:
+    member = getattr(cls, new)
+
+    def get(self: object) -> Any:
+        _warn(f"{cls.__name__}.{old}", new)
+        return getattr(self, new)
+
+    # A method stays a function, so that `mock.create_autospec` and `inspect` treat it as before.
+    def call(self: object, /, *args: Any, **kwargs: Any) -> Any:
+        _warn(f"{cls.__name__}.{old}", new)
+        return getattr(self, new)(*args, **kwargs)
+
+    async def call_async(self: object, /, *args: Any, **kwargs: Any) -> Any:
+        _warn(f"{cls.__name__}.{old}", new)
+        return await getattr(self, new)(*args, **kwargs)
+
+    alias: object = property(get)
+    if callable(member):
+        alias = wraps(member)(call_async if iscoroutinefunction(member) else call)
+    alias.__doc__ = f"Deprecated alias of `{new}`.\n\n:meta private:"
+    return alias
+
+
+def _accept_old_arguments(cls: Any, names: Mapping[str, str]) -> None:
+    original = cls.__init__
+
+    @wraps(original)
+    def init(self: object, /, **kwargs: Any) -> None:
+        for old, new in names.items():
+            if old in kwargs:
+                _warn(f"{cls.__name__}.{old}", new)
+                # `attrs.evolve` passes the current value under the new name too, so the old wins.
+                kwargs[new] = kwargs.pop(old)
+        original(self, **kwargs)
+
+    shown = signature(original)
+    aliases = [shown.parameters[new].replace(name=old) for old, new in names.items()]
+    vars(init)["__signature__"] = shown.replace(parameters=[*shown.parameters.values(), *aliases])
+    cls.__init__ = init

@@ -34,7 +34,7 @@ from distinv.wire.batch import (
     SessionCommand,
     encode_batch,
 )
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import encode_limits
 
 T = TypeVar("T")
@@ -115,7 +115,7 @@ class StoreBackend(Backend):
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
         self.machine = StateMachine(path, limits, durable=True)
-        self._agreement = ClusterSettings(SPEAKS[1], encode_limits(limits or LIMITS))
+        self._agreement = ClusterSettings(PROTOCOL_VERSIONS[1], encode_limits(limits or LIMITS))
         self._name = name
         self._clock = StoreClock(clock)
         self._lock = RLock()

@@ -12,7 +12,7 @@ from distinv.client.status import cluster_status, keys_in_use, low_disk, other_l
 from distinv.config import SECOND
 from distinv.transport.api import Address
 from distinv.wire.events import Notice
-from distinv.wire.frame import SPEAKS, common_protocol, mismatch
+from distinv.wire.frame import PROTOCOL_VERSIONS, common_protocol, mismatch
 from distinv.wire.messages import StatusReply
 
 
@@ -454,8 +454,8 @@ def _other_versions(cluster: str, seen: Observations) -> list[Finding]:
         if each.kind == "version_mismatch"
     }
     for each in seen.servers:
-        if each.cluster == cluster and not common_protocol(each.speaks, SPEAKS):
-            versions[_host_port(each.address)] = mismatch(each.speaks, SPEAKS)
+        if each.cluster == cluster and not common_protocol(each.speaks, PROTOCOL_VERSIONS):
+            versions[_host_port(each.address)] = mismatch(each.speaks, PROTOCOL_VERSIONS)
     return [
         bad(f"no protocol version in common with {where}: {detail}. Upgrade the older side")
         for where, detail in sorted(versions.items())

@@ -14,7 +14,7 @@ from distinv.wire.messages import (
     EndSession,
     KeyAnswer,
     KeyRequest,
-    NotTaken,
+    RequestNotAppended,
     SessionEnded,
     StatusReply,
     StatusRequest,
@@ -80,7 +80,7 @@ class SessionCloser:
                 del self.open[close.id]
                 self._calls.finish(close.id)
 
-    def rejected(self, message: NotTaken) -> None:
+    def rejected(self, message: RequestNotAppended) -> None:
         """Fail the requests for a session that this client is not permitted to close."""
         for close in list(self.open.values()):
             if close.session == message.session:

@@ -25,7 +25,7 @@ from distinv.errors import DistinvError, NoQuorum
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint, Incoming, LinkReset, Notice, PeerSeen
-from distinv.wire.messages import Beacon, ClusterDissolved, Ping, Pong, Seek, Servers
+from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping, Pong, Servers
 
 LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})
 """Failure reasons which mean that the server has no leader, or is not the leader."""
@@ -90,7 +90,7 @@ class Router:
         self._random = random
         self._targets = targets
         self._requests = requests
-        self._seek = encode(Seek(cluster_name))
+        self._seek = encode(Discover(cluster_name))
         self._problems = ConnectionProblems(cluster_name, has_key=bool(endpoint.key_prints))
         self._avoid: NodeId | None = None
         """The most recently abandoned server. Any other server is preferred to it."""

@@ -42,10 +42,10 @@ from distinv.wire.messages import (
     Goodbye,
     HistoryAnswer,
     KeyAnswer,
-    NotTaken,
     Pong,
     QueryFailed,
     Reply,
+    RequestNotAppended,
     Servers,
     SessionEnded,
     SessionOpened,
@@ -131,7 +131,7 @@ class ClientSession:
         self._handlers: dict[type, Callable[[Server, Any, int], None]] = {
             Reply: self._on_reply,
             Answer: self._on_answer,
-            NotTaken: self._on_not_appended,
+            RequestNotAppended: self._on_not_appended,
             QueryFailed: self._on_query_failed,
             HistoryAnswer: self._on_history_answer,
             SessionOpened: self._on_opened,
@@ -576,7 +576,7 @@ class ClientSession:
     def _on_ended(self, server: Server, message: SessionEnded, now: int) -> None:
         self._closer.ended(message)
 
-    def _on_not_appended(self, server: Server, message: NotTaken, now: int) -> None:
+    def _on_not_appended(self, server: Server, message: RequestNotAppended, now: int) -> None:
         if message.session and not message.number:
             self._closer.rejected(message)
             return

@@ -35,7 +35,7 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.inventory.protocol.commands import session_key
-from distinv.wire.messages import NotTaken, OpenSession, Reply, Request, SessionOpened
+from distinv.wire.messages import OpenSession, Reply, Request, RequestNotAppended, SessionOpened
 
 TIMEOUT_DOUBLINGS_MAX = 3
 
@@ -277,7 +277,7 @@ class CommandStream:
         if self._draining:
             self._drain()
 
-    def not_appended(self, message: NotTaken, now: int) -> None:
+    def not_appended(self, message: RequestNotAppended, now: int) -> None:
         """Handle a "not appended" reply to one attempt, usually by backing off and resending."""
         if message.session == 0:
             self._open_not_appended(message, now)
@@ -301,7 +301,7 @@ class CommandStream:
         if self._draining:
             self._drain()
 
-    def _try_again(self, command: PendingCommand, message: NotTaken, now: int) -> None:
+    def _try_again(self, command: PendingCommand, message: RequestNotAppended, now: int) -> None:
         self._quiet_since = now
         # Otherwise, a slow leader may still be processing an earlier attempt.
         if not command.unresolved_attempts:
@@ -314,7 +314,7 @@ class CommandStream:
         self._go_back(self._lowest if message.reason == "gap" else command.number)
         self._pause(now)
 
-    def _open_not_appended(self, message: NotTaken, now: int) -> None:
+    def _open_not_appended(self, message: RequestNotAppended, now: int) -> None:
         if message.number != self._nonce or message.copy != self._open_attempts:
             return
         self._open_in_flight = False

@@ -25,9 +25,9 @@ from attrs import define, frozen
 from distinv.config import Limits, Timing
 from distinv.core.quorum import can_win, is_quorum
 from distinv.entry import ClusterId, NodeId, Voter, VoterSet
-from distinv.storage.api import BirthRecord
+from distinv.storage.api import BootstrapRecord
 from distinv.transport.api import Address
-from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer
+from distinv.wire.messages import Beacon, BootstrapOffer, BootstrapReply
 
 _ATTEMPTS_WITHOUT_BACKOFF = 3
 """Number of abandoned proposals before the backoff starts to grow. A few are normal when several
@@ -53,7 +53,7 @@ class _UninitializedPeer:
 class Persist:
     """Action: make this bootstrap state durable."""
 
-    record: BirthRecord
+    record: BootstrapRecord
 
 
 @frozen
@@ -61,13 +61,13 @@ class SendResponse:
     """Action: send the response once all earlier records are durable."""
 
     to: NodeId
-    message: BirthAnswer
+    message: BootstrapReply
 
 
 @frozen
 class SendOffer:
     to: NodeId
-    message: BirthOffer
+    message: BootstrapOffer
 
 
 @frozen
@@ -101,7 +101,7 @@ class Bootstrap:
         server_name: str,
         cluster_name: str,
         expect: int,
-        record: BirthRecord,
+        record: BootstrapRecord,
         *,
         timing: Timing,
         limits: Limits,
@@ -156,8 +156,8 @@ class Bootstrap:
         """The servers with which this server would bootstrap a cluster."""
         return () if self._existing else tuple(sorted(self._blanks))
 
-    def record(self) -> BirthRecord:
-        return BirthRecord(self.accepted, tuple(self._refused))
+    def record(self) -> BootstrapRecord:
+        return BootstrapRecord(self.accepted, tuple(self._refused))
 
     def deadline(self) -> int:
         return self._offer_at if self.accepted is not None else self._propose_at
@@ -247,9 +247,9 @@ class Bootstrap:
             return []
         cluster_id = proposal.cluster_id
         if self.accepted is not None and self.accepted.cluster_id == cluster_id:
-            return [SendResponse(source, BirthAnswer(cluster_id, True, None))]
+            return [SendResponse(source, BootstrapReply(cluster_id, True, None))]
         if cluster_id in self._refused:
-            return [SendResponse(source, BirthAnswer(cluster_id, False, self.accepted))]
+            return [SendResponse(source, BootstrapReply(cluster_id, False, self.accepted))]
         if self.accepted is not None:
             return self._reject(source, cluster_id)
         if self._existing not in (0, cluster_id):
@@ -269,10 +269,12 @@ class Bootstrap:
             return []
         return [
             *self._accept(proposal, now),
-            SendResponse(source, BirthAnswer(cluster_id, True, None)),
+            SendResponse(source, BootstrapReply(cluster_id, True, None)),
         ]
 
-    def on_response(self, source: NodeId, answer: BirthAnswer, now: int) -> list[BootstrapAction]:
+    def on_response(
+        self, source: NodeId, answer: BootstrapReply, now: int
+    ) -> list[BootstrapAction]:
         """Handle a voter's response to the proposal that this server has accepted."""
         accepted = self.accepted
         if accepted is None or answer.cluster_id != accepted.cluster_id:
@@ -325,7 +327,7 @@ class Bootstrap:
                 return chosen
             answered = (*self._agreed, *self._denied, self._self_id)
             offers = [
-                SendOffer(voter, BirthOffer(self.accepted))
+                SendOffer(voter, BootstrapOffer(self.accepted))
                 for voter in self.accepted.ids
                 if voter not in answered
             ]
@@ -423,7 +425,7 @@ class Bootstrap:
         self._refused.append(cluster_id)
         return [
             Persist(self.record()),
-            SendResponse(source, BirthAnswer(cluster_id, False, self.accepted)),
+            SendResponse(source, BootstrapReply(cluster_id, False, self.accepted)),
         ]
 
     def _rejections_full(self) -> bool:

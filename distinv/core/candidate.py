@@ -34,11 +34,11 @@ from distinv.core.quorum import (
 from distinv.core.replica import Replica
 from distinv.entry import NO_BALLOT, TERM_JUMP_MAX, Ballot, NodeId, Position, follows
 from distinv.wire.messages import (
-    BallotRefused,
+    BallotRejected,
     Heartbeat,
     NominateHint,
     Prepare,
-    PrepareRefused,
+    PrepareRejected,
     PreVote,
     PreVoteReply,
     Promise,
@@ -222,7 +222,7 @@ class Candidate:
         ]
         return sets_in_play(promise.voters[known[-1] if known else 0 :])
 
-    def _on_prepare_rejected(self, source: NodeId, rejection: PrepareRefused) -> None:
+    def _on_prepare_rejected(self, source: NodeId, rejection: PrepareRejected) -> None:
         if self._stage is not Stage.PREPARE or rejection.ballot != self.ballot:
             return
         self._highest = max(self._highest, self._plausible(rejection.promised))
@@ -330,7 +330,7 @@ class Candidate:
     def on_message(self, source: NodeId, message: Any) -> None:
         _MESSAGES[type(message)](self, source, message)
 
-    def on_ballot_rejected(self, source: NodeId, message: BallotRefused) -> None:
+    def on_ballot_rejected(self, source: NodeId, message: BallotRejected) -> None:
         """Handle a late rejection of this server's previous leadership, so that the new ballot
         exceeds that promise too.
         """
@@ -405,6 +405,6 @@ class Candidate:
 _MESSAGES: dict[type, Any] = {
     PreVoteReply: Candidate._on_pre_vote_reply,
     Promise: Candidate._on_promise,
-    PrepareRefused: Candidate._on_prepare_rejected,
+    PrepareRejected: Candidate._on_prepare_rejected,
     PullReply: Candidate._on_pull_reply,
 }

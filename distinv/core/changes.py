@@ -26,7 +26,7 @@ from distinv.core.quorum import is_quorum
 from distinv.core.readiness import Readiness
 from distinv.core.replica import Replica
 from distinv.entry import NodeId, Voter, VoterSet, encode_voters
-from distinv.wire.messages import Dismissed
+from distinv.wire.messages import Removed
 
 if TYPE_CHECKING:  # The leader imports this module.
     from distinv.core.leader import Leader
@@ -415,11 +415,11 @@ class Changes:
                     # No other server will notify the leader of its own removal.
                     node.abstain(node.voters_index)
                 elif done and request.stop:
-                    node.send(request.server, Dismissed(True, node.voters_index))
+                    node.send(request.server, Removed(True, node.voters_index))
                 node.emit(RequestAnswered(request.ticket, done, "" if done else "not_yet"))
             elif decided and node.now - request.notified_at >= node.timing.heartbeat_us:
                 request.notified_at = node.now
-                node.send(request.server, Dismissed(request.stop, node.voters_index))
+                node.send(request.server, Removed(request.stop, node.voters_index))
 
     def _unaware_of_removal(self, server: NodeId) -> bool:
         """Return whether a removed server is reachable but does not know of its removal yet.

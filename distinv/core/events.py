@@ -258,7 +258,9 @@ class NotAppended(_Value, frozen=True):
 
     commands: tuple[LogCommand, ...]
     reason: str
-    """A value of `NotTaken.reason`, optionally followed by ": " and a detail for the caller."""
+    """A value of `RequestNotAppended.reason`, optionally followed by ": " and a detail for the
+    caller.
+    """
 
 
 class DropSubmissions(_Value, frozen=True):

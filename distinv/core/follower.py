@@ -17,13 +17,13 @@ from distinv.wire.messages import (
     Append,
     AppendAck,
     AppendMismatch,
-    BallotRefused,
-    Behind,
+    BallotRejected,
     Heartbeat,
     HeartbeatAck,
     ReadIndex,
     ReadIndexReply,
-    TransferOrder,
+    SnapshotNeeded,
+    TransferRequest,
 )
 
 _PRIORITY_LEVELS = 4
@@ -90,15 +90,15 @@ class Follower:
 
     # --- messages from the leader -------------------------------------------------------------
 
-    def on_message(self, message: ReadIndexReply | TransferOrder | Behind) -> None:
+    def on_message(self, message: ReadIndexReply | TransferRequest | SnapshotNeeded) -> None:
         if isinstance(message, ReadIndexReply):
             self._on_read_index(message)
-        elif isinstance(message, TransferOrder):
+        elif isinstance(message, TransferRequest):
             self._on_transfer_order(message)
         elif message.ballot == self._node.leader_ballot:
             self._on_behind(message)
 
-    def _on_behind(self, message: Behind) -> None:
+    def _on_behind(self, message: SnapshotNeeded) -> None:
         # Compare with the commit index, because the log may be longer but diverge after it.
         if message.base > self._node.commit:
             self._node.emit(FetchSnapshot(self._leader()))
@@ -223,10 +223,10 @@ class Follower:
             until = node.now + node.timing.campaign_us
             node.campaigns.quiet_until = max(node.campaigns.quiet_until, until)
 
-    def on_ballot_rejected(self, source: Any, message: BallotRefused) -> None:
+    def on_ballot_rejected(self, source: Any, message: BallotRejected) -> None:
         """Ignore the rejection, since this node is no longer the leader."""
 
-    def _on_transfer_order(self, message: TransferOrder) -> None:
+    def _on_transfer_order(self, message: TransferRequest) -> None:
         node = self._node
         if message.ballot == node.leader_ballot and node.is_voter(node.self_id):
             node.become_candidate("the leader is transferring leadership", message.ballot)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from distinv.core.protocols import Holdout
 from distinv.core.replica import Replica
 from distinv.entry import KIND_SINCE, EntryKind, NodeId
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 
 if TYPE_CHECKING:  # The leader imports this module.
     from distinv.core.leader import Leader
@@ -38,7 +38,7 @@ class VersionGate:
         """Learners that have not joined this leader yet, each with the time until which it counts
         as a member.
         """
-        self.protocol = SPEAKS[0]
+        self.protocol = PROTOCOL_VERSIONS[0]
         """The newest protocol version that all members support."""
         self.refresh()
 
@@ -52,7 +52,9 @@ class VersionGate:
             for server, until in self._expected.items()
             if until > node.now and leader.progress_of(server) is None
         }
-        self.protocol = max(SPEAKS[0], min([protocol for _, protocol in self._versions()]))
+        self.protocol = max(
+            PROTOCOL_VERSIONS[0], min([protocol for _, protocol in self._versions()])
+        )
 
     def _versions(self) -> list[tuple[NodeId, int]]:
         """Return each member with its protocol version, or with 0 if the version is unknown."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from distinv.core.progress import Mode
 from distinv.core.replica import Replica
 from distinv.entry import NodeId
-from distinv.wire.messages import TransferOrder
+from distinv.wire.messages import TransferRequest
 
 if TYPE_CHECKING:  # The leader imports this module.
     from distinv.core.leader import Leader
@@ -163,7 +163,7 @@ class LeadershipTransfer:
             if not self.ordered:
                 self.ordered, self.until = True, node.now + self.timeout_us
             self._ordered_at = node.now
-            node.send(target, TransferOrder(self._leader.ballot))
+            node.send(target, TransferRequest(self._leader.ballot))
 
     def on_time(self) -> None:
         node = self._node

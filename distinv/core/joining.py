@@ -19,8 +19,8 @@ from distinv.entry import (
     encode_voters,
     make_entry,
 )
-from distinv.storage.api import BirthRecord
-from distinv.wire.messages import BirthAnswer, BirthOffer, Join
+from distinv.storage.api import BootstrapRecord
+from distinv.wire.messages import BootstrapOffer, BootstrapReply, Join
 from distinv.wire.shared_limits import LIMITS_REPORTED_SINCE, encode_limits
 
 
@@ -72,11 +72,11 @@ def start_cluster(node: Replica, proposal: VoterSet) -> None:
 
 def finish_bootstrap(node: Replica, cluster_id: int) -> None:
     node.birth = None
-    node.record(BirthRecord(None, ()))
+    node.record(BootstrapRecord(None, ()))
     node.emit(Born(cluster_id))
 
 
-def on_bootstrap_offer(node: Replica, source: NodeId, message: BirthOffer) -> None:
+def on_bootstrap_offer(node: Replica, source: NodeId, message: BootstrapOffer) -> None:
     if node.birth is not None:
         run_bootstrap_actions(node, node.birth.on_offer(source, message.proposal, node.now))
         return
@@ -85,9 +85,9 @@ def on_bootstrap_offer(node: Replica, source: NodeId, message: BirthOffer) -> No
     current, proposal = node.membership.current(), message.proposal
     if current is not None and proposal.cluster_name == node.cluster_name:
         same = proposal.cluster_id == current.cluster_id
-        node.hold(Send(source, BirthAnswer(proposal.cluster_id, same, None)))
+        node.hold(Send(source, BootstrapReply(proposal.cluster_id, same, None)))
 
 
-def on_bootstrap_response(node: Replica, source: NodeId, message: BirthAnswer) -> None:
+def on_bootstrap_response(node: Replica, source: NodeId, message: BootstrapReply) -> None:
     if node.birth is not None:
         run_bootstrap_actions(node, node.birth.on_response(source, message, node.now))

@@ -44,13 +44,13 @@ from distinv.wire.messages import (
     Append,
     AppendAck,
     AppendMismatch,
-    BallotRefused,
-    Behind,
+    BallotRejected,
     Heartbeat,
     HeartbeatAck,
     Join,
     ReadIndex,
     ReadIndexReply,
+    SnapshotNeeded,
 )
 
 WRITES_IN_FLIGHT_MAX = 1
@@ -349,7 +349,7 @@ class Leader:
         node = self._node
         progress.enter(Mode.PROBE, node.now)
         progress.probed_at = node.now
-        node.send(peer, Behind(self.ballot, node.log.base.index))
+        node.send(peer, SnapshotNeeded(self.ballot, node.log.base.index))
 
     def _send_missing(self, peer: NodeId, progress: FollowerProgress) -> None:
         """Send the entries after `progress.sent`: all of them if they are few, otherwise one
@@ -623,7 +623,7 @@ class Leader:
 
     # --- losing and transferring leadership ---------------------------------------------------
 
-    def on_ballot_rejected(self, source: NodeId, message: BallotRefused) -> None:
+    def on_ballot_rejected(self, source: NodeId, message: BallotRejected) -> None:
         """Handle a peer that has promised a higher ballot.
 
         Step down if the peer is in contact with another leader. Otherwise prepare a ballot above

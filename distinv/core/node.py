@@ -53,23 +53,21 @@ from distinv.core.leader import Leader
 from distinv.core.protocols import Holdout
 from distinv.core.replica import Replica, Role
 from distinv.entry import NO_BALLOT, Ballot, NodeId
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import (
     Append,
     AppendAck,
     AppendMismatch,
-    BallotRefused,
-    Behind,
-    BirthAnswer,
-    BirthOffer,
-    Dismissed,
+    BallotRejected,
+    BootstrapOffer,
+    BootstrapReply,
     ElectionMessage,
     Heartbeat,
     HeartbeatAck,
     Join,
     NominateHint,
     Prepare,
-    PrepareRefused,
+    PrepareRejected,
     PreVote,
     PreVoteReply,
     Promise,
@@ -77,7 +75,9 @@ from distinv.wire.messages import (
     PullReply,
     ReadIndex,
     ReadIndexReply,
-    TransferOrder,
+    Removed,
+    SnapshotNeeded,
+    TransferRequest,
 )
 
 
@@ -243,7 +243,7 @@ class Node(Replica):
 
     @property
     def cluster_protocol(self) -> int:
-        return self.role.gate.protocol if isinstance(self.role, Leader) else SPEAKS[0]
+        return self.role.gate.protocol if isinstance(self.role, Leader) else PROTOCOL_VERSIONS[0]
 
     @property
     def protocol_confirmed(self) -> bool:
@@ -481,7 +481,7 @@ def _for_follower(node: Node, source: NodeId, message: Any) -> None:
         node.role.on_message(message)
 
 
-def _on_dismissed(node: Node, source: NodeId, message: Dismissed) -> None:
+def _on_dismissed(node: Node, source: NodeId, message: Removed) -> None:
     if isinstance(node.role, Follower) and source == node.leader:
         node.abstain(message.voters_index)
         # Acknowledge now, because this server may stop at once and the leader is waiting for
@@ -535,27 +535,27 @@ _EVENTS: dict[type, Callable[[Node, Any], None]] = {
 }
 
 _MESSAGES: dict[type, Callable[[Node, NodeId, Any], None]] = {
-    BirthOffer: joining.on_bootstrap_offer,
-    BirthAnswer: joining.on_bootstrap_response,
+    BootstrapOffer: joining.on_bootstrap_offer,
+    BootstrapReply: joining.on_bootstrap_response,
     ElectionMessage: _on_election,
     NominateHint: _on_hint,
     PreVote: votes.on_pre_vote,
     Prepare: votes.on_prepare,
-    BallotRefused: votes.on_ballot_rejected,
+    BallotRejected: votes.on_ballot_rejected,
     Heartbeat: _on_heartbeat,
     Append: _on_append,
     Pull: _on_pull,
     ReadIndexReply: _for_follower,
-    TransferOrder: _for_follower,
-    Dismissed: _on_dismissed,
+    TransferRequest: _for_follower,
+    Removed: _on_dismissed,
     PreVoteReply: _for_candidate,
     Promise: _on_promise,
-    PrepareRefused: _for_candidate,
+    PrepareRejected: _for_candidate,
     PullReply: _for_candidate,
     Join: _for_leader,
     HeartbeatAck: _for_leader,
     AppendAck: _for_leader,
     AppendMismatch: _for_leader,
-    Behind: _for_follower,
+    SnapshotNeeded: _for_follower,
     ReadIndex: _for_leader,
 }

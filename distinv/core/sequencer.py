@@ -24,7 +24,7 @@ from distinv.core.quorum import Membership
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.storage.api import IdentityRecord, Recovered
 from distinv.transport.api import Address
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import LogStatus, ServerInfo
 
 _DEAD_DISK = 10
@@ -48,7 +48,7 @@ class Startup:
     now: int
     has_client_data: bool = True
     """Whether the store may hold client commands or sessions."""
-    speaks: tuple[int, int] = SPEAKS
+    speaks: tuple[int, int] = PROTOCOL_VERSIONS
     boot: int = 0
 
 

@@ -10,10 +10,10 @@ from distinv.core.events import Send
 from distinv.core.replica import Replica
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.wire.messages import (
-    BallotRefused,
+    BallotRejected,
     Heartbeat,
     Prepare,
-    PrepareRefused,
+    PrepareRejected,
     PreVote,
     PreVoteReply,
     Promise,
@@ -55,7 +55,7 @@ def on_prepare(node: Replica, source: NodeId, message: Prepare) -> None:
     )
     if ballot < node.promised or sticky:
         heard = node.leader if node.hears_leader() and node.leader is not None else 0
-        node.send(source, PrepareRefused(ballot, node.promised, heard))
+        node.send(source, PrepareRejected(ballot, node.promised, heard))
         return
     node.raise_promise(ballot)
     grace_us = node.campaign_us
@@ -71,10 +71,10 @@ def on_prepare(node: Replica, source: NodeId, message: Prepare) -> None:
 def reject_leader(node: Replica, source: NodeId, ballot: Ballot) -> None:
     """Reject a leader whose ballot is below the promise."""
     heard = node.leader if node.leader_ballot == node.promised and node.hears_leader() else None
-    node.send(source, BallotRefused(ballot, node.promised, heard or 0))
+    node.send(source, BallotRejected(ballot, node.promised, heard or 0))
 
 
-def on_ballot_rejected(node: Replica, source: NodeId, message: BallotRefused) -> None:
+def on_ballot_rejected(node: Replica, source: NodeId, message: BallotRejected) -> None:
     if message.ballot != node.promised or message.promised <= message.ballot:
         return
     node.role.on_ballot_rejected(source, message)

@@ -29,10 +29,10 @@ from distinv.wire.messages import (
     Answer,
     EndSession,
     Message,
-    NotTaken,
     OpenSession,
     Reply,
     Request,
+    RequestNotAppended,
     Servers,
     SessionEnded,
     SessionOpened,
@@ -175,7 +175,9 @@ class ClientHandler:
         self.not_taken[reason] = self.not_taken.get(reason, 0) + 1
         if reason == "no_leader" and view.dissolving:
             detail = _DISSOLVING
-        message = NotTaken(*key, copy, reason, detail, view.leader or 0, view.leader_address)
+        message = RequestNotAppended(
+            *key, copy, reason, detail, view.leader or 0, view.leader_address
+        )
         self.outbox.append((client, message))
 
     def _rejection_reason(self) -> str | None:
@@ -204,7 +206,7 @@ class ClientHandler:
             self.outbox.append((leader, passed))
         return passed is not None
 
-    def on_rejected(self, server: NodeId, message: NotTaken) -> None:
+    def on_rejected(self, server: NodeId, message: RequestNotAppended) -> None:
         """Relay the leader's rejection of a forwarded attempt to the client."""
         client = self._forwarder.on_rejected(message) if server == self.view.leader else None
         if client is None:
@@ -463,7 +465,7 @@ class OlderClients:
     def convert(self, client: NodeId, message: Any, machine: Machine) -> Any:
         """Return the message, converted to this client's protocol version if necessary."""
         kind = type(message)
-        if kind is NotTaken and message.reason == "permission_denied":
+        if kind is RequestNotAppended and message.reason == "permission_denied":
             earlier = self._protocol_of(client) < PERMISSIONS_SINCE
             return replace(message, reason="invalid_request") if earlier else message
         if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= MARKS_SINCE:

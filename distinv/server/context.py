@@ -17,7 +17,7 @@ from distinv.core.sequencer import Sequencer
 from distinv.entry import Entry, NodeId
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import ORDERED
 
 
@@ -79,7 +79,7 @@ class LeadershipView(msgspec.Struct, frozen=True):
     leader_address: tuple[str, int] | None
     dissolving: bool = False
     """Whether this cluster is dissolving in favor of another, so its leader accepts no commands."""
-    protocol: int = SPEAKS[0]
+    protocol: int = PROTOCOL_VERSIONS[0]
     """The newest protocol version that all servers support. Valid only while serving."""
     holdouts: tuple[Holdout, ...] = ()
 

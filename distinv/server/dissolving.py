@@ -25,7 +25,7 @@ from distinv.server.context import Context
 from distinv.server.machine import Machine
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Incoming
-from distinv.wire.messages import Beacon, ClusterDissolved, Encounter, Encountered
+from distinv.wire.messages import Beacon, ClusterDissolved, ClusterProbe, ClusterProbeReply
 
 
 @frozen
@@ -124,20 +124,22 @@ class Dissolving:
         wait_us = timing.beacon_unjoined_us
         if now - other.first_seen >= wait_us and now - other.probed_at >= wait_us:
             other.nonce, other.probed_at = self._random.randrange(1, 1 << 63), now
-            probe = Encounter(self._settings.cluster_name, other.nonce)
+            probe = ClusterProbe(self._settings.cluster_name, other.nonce)
             self._endpoint.send_to(incoming.address, encode(probe), now, incoming.seal)
 
-    def on_encounter(self, incoming: Incoming, message: Encounter, now: int) -> None:
+    def on_encounter(self, incoming: Incoming, message: ClusterProbe, now: int) -> None:
         """Answer a probe, but only if this cluster has a leader and is not dissolving."""
         node, own = self._node, self._endpoint.cluster_id
         if message.cluster_name != self._settings.cluster_name or not own:
             return
         if node.leader is None or node.birth is not None or node.log.dissolved is not None:
             return
-        answer = Encountered(message.nonce, own, self._settings.server_name, node.has_client_data)
+        answer = ClusterProbeReply(
+            message.nonce, own, self._settings.server_name, node.has_client_data
+        )
         self._endpoint.send_to(incoming.address, encode(answer), now, incoming.seal)
 
-    def on_encountered(self, message: Encountered, now: int) -> OtherClusterMet | None:
+    def on_encountered(self, message: ClusterProbeReply, now: int) -> OtherClusterMet | None:
         other = self._others.get(message.cluster_id)
         if other is None or not other.nonce or other.nonce != message.nonce:
             return None

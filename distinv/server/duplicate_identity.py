@@ -5,8 +5,8 @@ commands could be lost. A server that finds an id on disk therefore checks for a
 participates (`identity_check.py`). It keeps listening afterwards, in case the duplicate was
 unreachable during that check.
 
-A `Claim` carries a random nonce and `Claimed` echoes it, which a live process can do but a replayed
-datagram cannot. Each process that receives a reply decides independently:
+A `IdentityProbe` carries a random nonce and `IdentityConflict` echoes it, which a live process can
+do but a replayed datagram cannot. Each process that receives a reply decides independently:
 
 - The process that has participated for less time stops.
 - If the two times are indistinguishable (for example, both processes are still checking), the
@@ -29,7 +29,7 @@ from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.errors import IdentityInUse
 from distinv.transport.api import Address
-from distinv.wire.messages import Claim, Claimed
+from distinv.wire.messages import IdentityConflict, IdentityProbe
 
 NONCE_BITS = 63
 
@@ -87,31 +87,33 @@ class DuplicateIdentity:
         """The numbers of remembered probes and addresses."""
         return len(self._uptime_by_nonce), len(self._addresses)
 
-    def probe(self, now: int) -> Claim:
+    def probe(self, now: int) -> IdentityProbe:
         """Return a new probe that asks whether another process uses this id."""
         nonce = self._random.getrandbits(NONCE_BITS)
         self._uptime_by_nonce[nonce] = self._up_us(now)
         if len(self._uptime_by_nonce) > self._max_remembered:
             self._uptime_by_nonce.popitem(last=False)
-        return Claim(self._node, nonce, self._boot)
+        return IdentityProbe(self._node, nonce, self._boot)
 
-    def on_own_id_seen(self, address: Address, now: int) -> Claim | None:
+    def on_own_id_seen(self, address: Address, now: int) -> IdentityProbe | None:
         """Return a rate-limited probe after seeing our id from another process or in a replay."""
         state = self._state_of(address, now)
         if now < state.probe_at:
             return None
         return self._probe(state, now)
 
-    def _probe(self, state: _AddressState, now: int) -> Claim:
+    def _probe(self, state: _AddressState, now: int) -> IdentityProbe:
         state.probe_at = now + self._timing.notice_us
         return self.probe(now)
 
-    def on_claim(self, claim: Claim, address: Address, now: int) -> list[Claim | Claimed]:
+    def on_claim(
+        self, claim: IdentityProbe, address: Address, now: int
+    ) -> list[IdentityProbe | IdentityConflict]:
         """Return the responses to a probe for our id: a reply, and possibly a counter-probe."""
         if claim.node != self._node or claim.boot == self._boot:
             return []
-        answers: list[Claim | Claimed] = [
-            Claimed(self._node, claim.nonce, self._boot, self._up_us(now))
+        answers: list[IdentityProbe | IdentityConflict] = [
+            IdentityConflict(self._node, claim.nonce, self._boot, self._up_us(now))
         ]
         state = self._state_of(address, now)
         # Send a probe with every reply, because the first reply to arrive may stop the peer.
@@ -119,7 +121,7 @@ class DuplicateIdentity:
             answers.append(self._probe(state, now))
         return answers
 
-    def on_claimed(self, claimed: Claimed, address: Address, now: int) -> None:
+    def on_claimed(self, claimed: IdentityConflict, address: Address, now: int) -> None:
         """Handle a reply from a process with our id, and decide which of the two must stop."""
         asked_us = self._uptime_by_nonce.get(claimed.nonce)
         if asked_us is None or claimed.node != self._node or claimed.boot == self._boot:
@@ -143,7 +145,7 @@ class DuplicateIdentity:
                 "error",
             )
 
-    def _started_first(self, other: Claimed, asked_us: int, now_us: int) -> bool:
+    def _started_first(self, other: IdentityConflict, asked_us: int, now_us: int) -> bool:
         """Return whether the other process started first.
 
         Its uptime was read at some point between our own uptimes `asked_us` and `now_us`.

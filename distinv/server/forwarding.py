@@ -5,9 +5,9 @@ once, over its own link, and replies when it applies the command from the log. A
 lost in transit, in which case the client retries. The session's sequence numbers ensure that only
 one attempt takes effect, whichever route it took.
 
-The follower replies `NotTaken` only if the leader rejected that exact attempt, or if the log shows
-that the session has expired. It cannot decide this alone, because the attempt may still be in
-flight to a leader that will accept it.
+The follower replies `RequestNotAppended` only if the leader rejected that exact attempt, or if the
+log shows that the session has expired. It cannot decide this alone, because the attempt may still
+be in flight to a leader that will accept it.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ from distinv.entry import NodeId
 from distinv.server.machine import CommandResult
 from distinv.wire.messages import (
     EndSession,
-    NotTaken,
     OpenSession,
     Reply,
     Request,
+    RequestNotAppended,
     SessionEnded,
     SessionOpened,
 )
 
 Forwardable: TypeAlias = OpenSession | Request | EndSession
-Answer: TypeAlias = SessionOpened | Reply | NotTaken | SessionEnded
+Answer: TypeAlias = SessionOpened | Reply | RequestNotAppended | SessionEnded
 
 Key: TypeAlias = tuple[int, int]
 """(session, number) for a command, (0, nonce) to open a session, or (session, 0) to close one."""
@@ -81,9 +81,9 @@ class Forwarder:
                 return waiter.client, SessionEnded(each.session)
             case "result":
                 return waiter.client, Reply(*key, each.result)
-        return waiter.client, NotTaken(*key, waiter.copy, "session_expired", "", 0, None)
+        return waiter.client, RequestNotAppended(*key, waiter.copy, "session_expired", "", 0, None)
 
-    def on_rejected(self, message: NotTaken) -> NodeId | None:
+    def on_rejected(self, message: RequestNotAppended) -> NodeId | None:
         """Return the client to notify that the leader rejected this attempt, if any."""
         key = (message.session, message.number)
         waiter = self.waiting.get(key)

@@ -19,7 +19,7 @@ from distinv.server.duplicate_identity import DuplicateIdentity
 from distinv.transport.api import Address
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.messages import Claim, Claimed
+from distinv.wire.messages import IdentityConflict, IdentityProbe
 
 PROBES = 3
 """Number of probes to send, since datagrams can be lost."""
@@ -95,10 +95,10 @@ class IdentityCheck:
                 message = decode_untrusted(incoming.body)
             except BadDatagram:
                 continue
-            if isinstance(message, Claim):
+            if isinstance(message, IdentityProbe):
                 for answer in self._duplicates.on_claim(message, address, now):
                     self._endpoint.send_to(address, encode(answer), now, incoming.seal)
-            elif isinstance(message, Claimed):
+            elif isinstance(message, IdentityConflict):
                 self._duplicates.on_claimed(message, address, now)
         self._receiver.take_events()
 

@@ -1,6 +1,6 @@
 """Permanent departure of a server, which repeats its request to the leader until it is released.
 
-The server may stop only after the leader has sent `Dismissed`, which means that a majority of the
+The server may stop only after the leader has sent `Removed`, which means that a majority of the
 remaining voters knows about the change. Until then, they may need this server in order to learn of
 it (`core/changes.py`).
 """
@@ -19,7 +19,7 @@ LEAVE_REQUEST_ID = -1
 
 
 class Leaving:
-    """State of a departure, from the first request until the leader sends `Dismissed`."""
+    """State of a departure, from the first request until the leader sends `Removed`."""
 
     def __init__(self, node: Sequencer, timing: Timing) -> None:
         self._node = node

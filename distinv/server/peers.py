@@ -20,15 +20,23 @@ from distinv.wire.codec import encode
 from distinv.wire.endpoint import DuplicateSeen, Incoming, Notice, PeerSeen
 from distinv.wire.messages import (
     Beacon,
-    Claim,
-    Claimed,
     ClusterDissolved,
-    Encounter,
-    Encountered,
-    Seek,
+    ClusterProbe,
+    ClusterProbeReply,
+    Discover,
+    IdentityConflict,
+    IdentityProbe,
 )
 
-PEER_MESSAGES = (Beacon, Seek, Claim, Claimed, Encounter, Encountered, ClusterDissolved)
+PEER_MESSAGES = (
+    Beacon,
+    Discover,
+    IdentityProbe,
+    IdentityConflict,
+    ClusterProbe,
+    ClusterProbeReply,
+    ClusterDissolved,
+)
 
 
 class Peers:
@@ -68,13 +76,13 @@ class Peers:
             case Beacon():
                 if self.announcer.on_beacon(incoming, message, now):
                     self._on_peer_beacon(incoming, message, now)
-            case Seek():
+            case Discover():
                 self.announcer.answer_seek(incoming, message.cluster_name, now)
-            case Claim() | Claimed():
+            case IdentityProbe() | IdentityConflict():
                 self._on_claim(incoming, message, now)
-            case Encounter():
+            case ClusterProbe():
                 self.dissolving.on_encounter(incoming, message, now)
-            case Encountered():
+            case ClusterProbeReply():
                 if (met := self.dissolving.on_encountered(message, now)) is not None:
                     self._step(met, now)
             case ClusterDissolved():
@@ -111,9 +119,11 @@ class Peers:
         if (gone := self.dissolving.on_dissolved_report(incoming, message)) is not None:
             self._step(gone, now)
 
-    def _on_claim(self, incoming: Incoming, message: Claim | Claimed, now: int) -> None:
+    def _on_claim(
+        self, incoming: Incoming, message: IdentityProbe | IdentityConflict, now: int
+    ) -> None:
         address = incoming.address
-        if isinstance(message, Claimed):
+        if isinstance(message, IdentityConflict):
             self.duplicates.on_claimed(message, address, now)
             return
         for answer in self.duplicates.on_claim(message, address, now):

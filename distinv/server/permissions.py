@@ -14,7 +14,7 @@ from distinv.credentials import Claims, decode_claims
 from distinv.entry import NodeId
 from distinv.server.machine import Machine
 from distinv.wire.batch import opened_at
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import Request
 
 SECOND_US = 1_000_000
@@ -37,7 +37,7 @@ class Permissions:
         self,
         machine: Machine,
         log_time_us: Callable[[], int],
-        protocol_of: Callable[[NodeId], int] = lambda server: SPEAKS[1],
+        protocol_of: Callable[[NodeId], int] = lambda server: PROTOCOL_VERSIONS[1],
     ) -> None:
         """`protocol_of` returns the newest protocol that both a peer and this server support."""
         self.machine = machine

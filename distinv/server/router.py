@@ -115,14 +115,14 @@ class Router:
                 self.maintenance.on_part(peer, message, now)
             case messages.Servers():
                 self.peers.announcer.server_list.on_servers(peer, message)
-            case messages.NotTaken():
+            case messages.RequestNotAppended():
                 self.context.update_leadership_view()
                 self.client_handler.on_rejected(peer, message)
             case messages.QueryFailed():
                 self.leaving.on_rejected(message.reason, message.detail)
             case messages.NoopRequest():
                 self.context.step(events.AppendNoop(), now)
-            case messages.Dismissed(stop=True):
+            case messages.Removed(stop=True):
                 self.leaving.on_dismissed(peer)
             case _:
                 self.on_core_message(incoming, message, now)
@@ -137,7 +137,7 @@ class Router:
         join.
         """
         birth = self.context.node.birth
-        if birth is None or kind in (messages.BirthOffer, messages.BirthAnswer):
+        if birth is None or kind in (messages.BootstrapOffer, messages.BootstrapReply):
             return True
         return incoming.cluster_id != 0 and incoming.cluster_id == birth.cluster_id
 
@@ -175,7 +175,7 @@ _FROM_CLIENTS = (
     *CONTROL_MESSAGES,
 )
 
-WITH_CREDENTIAL = {*_FROM_CLIENTS, messages.Seek, messages.Goodbye} - {messages.KeyRequest}
+WITH_CREDENTIAL = {*_FROM_CLIENTS, messages.Discover, messages.Goodbye} - {messages.KeyRequest}
 """The messages that a credential holder may send. All others require the cluster key."""
 
 ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
@@ -187,9 +187,9 @@ ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
     messages.SnapshotPull: Router.on_server_message,
     messages.SnapshotPart: Router.on_server_message,
     messages.Servers: Router.on_server_message,
-    messages.NotTaken: Router.on_server_message,
+    messages.RequestNotAppended: Router.on_server_message,
     messages.QueryFailed: Router.on_server_message,
-    messages.Dismissed: Router.on_server_message,
+    messages.Removed: Router.on_server_message,
     messages.NoopRequest: Router.on_server_message,
 }
 """The handler for each message type. Unlisted types go to `Router.on_core_message`."""

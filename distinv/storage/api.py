@@ -18,6 +18,7 @@ from typing import Protocol, TypeAlias
 import msgspec
 from attrs import frozen
 
+from distinv._util.deprecation import deprecated_aliases
 from distinv.entry import Ballot, Entry, NodeId, Position, VoterSet
 
 
@@ -46,7 +47,7 @@ class TruncateRecord(msgspec.Struct, frozen=True, array_like=True, tag=4):
     index: int
 
 
-class BirthRecord(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class BootstrapRecord(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """The complete bootstrap state: the accepted proposal and the permanently rejected ones."""
 
     accepted: VoterSet | None
@@ -77,7 +78,7 @@ class BaseRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 Record: TypeAlias = (
-    IdentityRecord | PromiseRecord | EntryRecord | TruncateRecord | BirthRecord | BaseRecord
+    IdentityRecord | PromiseRecord | EntryRecord | TruncateRecord | BootstrapRecord | BaseRecord
 )
 
 
@@ -95,7 +96,7 @@ class Recovered:
     Entries that a later `BaseRecord` discards may disappear from this sequence too. Accessing them
     then raises StorageError.
     """
-    birth: BirthRecord
+    birth: BootstrapRecord
     torn: bool
     """Whether the last commit was only partly written, and was therefore dropped."""
     base: BaseRecord | None = None
@@ -157,3 +158,6 @@ class StorageContext:
 
 class StorageFactory(Protocol):
     def __call__(self, context: StorageContext) -> Storage: ...
+
+
+deprecated_aliases(__name__, {"BirthRecord": "BootstrapRecord"})

@@ -50,7 +50,7 @@ import msgspec
 
 from distinv._util.field_types import HASH_BYTES
 from distinv.entry import Ballot, Entry, Position
-from distinv.storage.api import BaseRecord, BirthRecord, EntryRecord, Record
+from distinv.storage.api import BaseRecord, BootstrapRecord, EntryRecord, Record
 
 FORMAT_VERSION = 2
 _VERSIONS_READ = (1, 2)
@@ -84,7 +84,7 @@ class OpeningRecord(msgspec.Struct, frozen=True, array_like=True, tag=100):
     """The end of the log when the segment was started."""
     node: int | None
     cluster_name: str | None
-    birth: BirthRecord
+    birth: BootstrapRecord
     base: BaseRecord | None = None
     """Always None in format version 1, which had no base."""
 

@@ -14,7 +14,7 @@ from attrs import define, field
 from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry, Position, follows
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     EntryRecord,
     IdentityRecord,
     PromiseRecord,
@@ -23,7 +23,7 @@ from distinv.storage.api import (
 )
 from distinv.storage.format import OpeningRecord
 
-NO_BOOTSTRAP = BirthRecord(None, ())
+NO_BOOTSTRAP = BootstrapRecord(None, ())
 
 _SEGMENT_SHIFT = 32
 
@@ -169,7 +169,7 @@ class JournalState:
     promised: Ballot = NO_BALLOT
     node: int | None = None
     cluster_name: str | None = None
-    birth: BirthRecord = NO_BOOTSTRAP
+    birth: BootstrapRecord = NO_BOOTSTRAP
     locations: Locations = field(factory=Locations)
     """Locations of the entries, starting with entry `origin.index + 1`."""
     starts: list[tuple[int, int]] = field(factory=list)
@@ -239,7 +239,7 @@ class JournalState:
             self._forget_starts()
         elif isinstance(record, PromiseRecord):
             self.promised = record.ballot
-        elif isinstance(record, BirthRecord):
+        elif isinstance(record, BootstrapRecord):
             self.birth = record
         elif isinstance(record, BaseRecord):
             self._rebase(record)

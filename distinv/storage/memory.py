@@ -18,7 +18,7 @@ from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry, NodeId, Position, fo
 from distinv.errors import CorruptLog, StorageError
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     EntryRecord,
     IdentityRecord,
     PromiseRecord,
@@ -27,7 +27,7 @@ from distinv.storage.api import (
     TruncateRecord,
 )
 
-_NO_BOOTSTRAP = BirthRecord(None, ())
+_NO_BOOTSTRAP = BootstrapRecord(None, ())
 
 
 @define
@@ -37,7 +37,7 @@ class _Image:
     base: BaseRecord | None = None
     identity: IdentityRecord | None = None
     promised: Ballot = NO_BALLOT
-    birth: BirthRecord = _NO_BOOTSTRAP
+    birth: BootstrapRecord = _NO_BOOTSTRAP
     entries: list[Entry] = Factory(list)
     """The entries after the base."""
 
@@ -51,7 +51,7 @@ class _Image:
             self.base = record
         elif isinstance(record, PromiseRecord):
             self.promised = record.ballot
-        elif isinstance(record, BirthRecord):
+        elif isinstance(record, BootstrapRecord):
             self.birth = record
         else:
             self.identity = record

@@ -32,7 +32,7 @@ from distinv.wire.frame import (
     DATA_BYTES,
     DATAGRAM_BYTES_MAX,
     HEADER_BYTES,
-    SPEAKS,
+    PROTOCOL_VERSIONS,
     VERSION,
     WRONG_KEY,
     Chunk,
@@ -82,7 +82,7 @@ class Endpoint:
         limits: Limits,
         payload_bytes: int,
         cluster_id: int = 0,
-        speaks: tuple[int, int] = SPEAKS,
+        speaks: tuple[int, int] = PROTOCOL_VERSIONS,
     ) -> None:
         self.speaks = speaks
         self.cluster_id = cluster_id

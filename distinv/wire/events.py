@@ -22,8 +22,8 @@ class Incoming(msgspec.Struct, frozen=True, gc=False):
     fresh: bool
     """Whether the message is known to be neither a replay nor a reply to an earlier process.
 
-    If False, only Seek, Beacon, Claim, Claimed and the inter-cluster messages of
-    `distinv.server.dissolving` are accepted.
+    If False, only Discover, Beacon, IdentityProbe, IdentityConflict and the inter-cluster messages
+    of `distinv.server.dissolving` are accepted.
     """
     foreign: bool
     """Whether the sender is in another cluster, which restricts the messages accepted.

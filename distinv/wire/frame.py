@@ -23,7 +23,7 @@ from distinv.errors import BadDatagram
 MAGIC = b"dI"
 VERSION = 1
 """Version of the datagram layout defined in this module."""
-SPEAKS = (1, 3)
+PROTOCOL_VERSIONS = (1, 3)
 """The oldest and newest protocol version (of messages and log entries) that this process supports.
 
 Two processes use the newest version that both support, and cannot communicate if there is none.
@@ -148,7 +148,7 @@ class Hello(msgspec.Struct, frozen=True, gc=False):
     echo: int
     """The receiver's challenge, or 0 if the sender does not know it."""
     wants_reply: bool
-    speaks: tuple[int, int] = SPEAKS
+    speaks: tuple[int, int] = PROTOCOL_VERSIONS
 
 
 class RejectStream(msgspec.Struct, frozen=True, gc=False):
@@ -199,7 +199,7 @@ def encode_announce(epoch: int, next_seq: int) -> bytes:
 
 
 def encode_hello(
-    challenge: int, echo: int, wants_reply: bool, speaks: tuple[int, int] = SPEAKS
+    challenge: int, echo: int, wants_reply: bool, speaks: tuple[int, int] = PROTOCOL_VERSIONS
 ) -> bytes:
     content = _HELLO_HEAD.pack(challenge, echo, wants_reply, *speaks)
     return _CHUNK.pack(_HELLO, len(content)) + content

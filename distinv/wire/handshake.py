@@ -20,7 +20,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from random import Random
 
-from distinv.wire.frame import SPEAKS, Hello, common_protocol, encode_hello
+from distinv.wire.frame import PROTOCOL_VERSIONS, Hello, common_protocol, encode_hello
 from distinv.wire.seal import ReplayWindow
 
 _RETIRED_KEPT = 4
@@ -47,7 +47,7 @@ class Handshake:
     """Handshake state for one peer."""
 
     def __init__(
-        self, random: Random, replay_window: int, speaks: tuple[int, int] = SPEAKS
+        self, random: Random, replay_window: int, speaks: tuple[int, int] = PROTOCOL_VERSIONS
     ) -> None:
         self._protocols = speaks
         self.boot = 0

@@ -33,8 +33,8 @@ from distinv.config import Limits, Timing
 from distinv.wire.events import Stats
 from distinv.wire.frame import (
     DATA_BYTES,
+    PROTOCOL_VERSIONS,
     RANGES_MAX,
-    SPEAKS,
     Ack,
     Announce,
     Data,
@@ -82,7 +82,7 @@ class LinkContext:
     All peers share one counter, so an epoch is not reused even if a peer is forgotten and returns.
     """
     stats: Stats
-    speaks: tuple[int, int] = SPEAKS
+    speaks: tuple[int, int] = PROTOCOL_VERSIONS
 
 
 class _Segment(msgspec.Struct):

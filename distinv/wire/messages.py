@@ -23,7 +23,7 @@ from distinv._util.field_types import (
     Text,
 )
 from distinv.entry import Ballot, Entry, Position, SnapshotHead, VoterSet
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.mark import EncodedMark
 from distinv.wire.shared_limits import Limit
 
@@ -37,14 +37,14 @@ class _Message(msgspec.Struct, frozen=True, array_like=True):
 # --- discovery (unordered) --------------------------------------------------------------------
 
 
-class Seek(_Message, frozen=True, tag=1):
+class Discover(_Message, frozen=True, tag=1):
     """A client's discovery request. Every server of the named cluster replies with a `Beacon`."""
 
     cluster_name: Text
 
 
 class Beacon(_Message, frozen=True, tag=2):
-    """A server's announcement, sent periodically, after a change, and in reply to `Seek`."""
+    """A server's announcement, sent periodically, after a change, and in reply to `Discover`."""
 
     cluster_name: Text
     cluster_id: Number
@@ -59,9 +59,9 @@ class Beacon(_Message, frozen=True, tag=2):
     """Number of servers that an uninitialized server waits for; 0 means as many as it finds."""
     blank_peers: Numbers
     """Uninitialized peers that the sender has seen. Empty while it waits to join a cluster."""
-    oldest_protocol: Number = SPEAKS[0]
-    newest_protocol: Number = SPEAKS[1]
-    """Range of supported protocol versions; see `distinv.wire.frame.SPEAKS`."""
+    oldest_protocol: Number = PROTOCOL_VERSIONS[0]
+    newest_protocol: Number = PROTOCOL_VERSIONS[1]
+    """Range of supported protocol versions; see `distinv.wire.frame.PROTOCOL_VERSIONS`."""
     role: Text = ""
     """One of leader, follower, learner, candidate, blank; on a shared log, relay or waiting."""
     commit: Number = 0
@@ -76,8 +76,10 @@ class Beacon(_Message, frozen=True, tag=2):
     """In a reply, the receiver's id if its history differs from the sender's."""
 
 
-class Claim(_Message, frozen=True, tag=3):
-    """An identity check. Any other process that runs under the id `node` replies with `Claimed`."""
+class IdentityProbe(_Message, frozen=True, tag=3):
+    """An identity check. Any other process that runs under the id `node` replies with
+    `IdentityConflict`.
+    """
 
     node: Number
     nonce: Number
@@ -86,8 +88,8 @@ class Claim(_Message, frozen=True, tag=3):
     """The sender's boot id."""
 
 
-class Claimed(_Message, frozen=True, tag=4):
-    """The reply to a `Claim`, from a process with the same server id.
+class IdentityConflict(_Message, frozen=True, tag=4):
+    """The reply to a `IdentityProbe`, from a process with the same server id.
 
     See `distinv.server.duplicate_identity` for which of the two processes stops.
     """
@@ -103,7 +105,7 @@ class Claimed(_Message, frozen=True, tag=4):
 # --- duplicate cluster names (unordered, see `distinv.server.dissolving`) ---------------------
 
 
-class Encounter(_Message, frozen=True, tag=7):
+class ClusterProbe(_Message, frozen=True, tag=7):
     """A probe that asks another cluster of the same name whether it is alive and in use."""
 
     cluster_name: Text
@@ -111,8 +113,8 @@ class Encounter(_Message, frozen=True, tag=7):
     """A random value that the reply must echo, to rule out replays."""
 
 
-class Encountered(_Message, frozen=True, tag=71):
-    """The reply to an `Encounter`, sent only if the server's cluster has a leader."""
+class ClusterProbeReply(_Message, frozen=True, tag=71):
+    """The reply to an `ClusterProbe`, sent only if the server's cluster has a leader."""
 
     nonce: Number
     cluster_id: Number
@@ -133,14 +135,14 @@ class ClusterDissolved(_Message, frozen=True, tag=9):
 # --- bootstrap (ordered) ----------------------------------------------------------------------
 
 
-class BirthOffer(_Message, frozen=True, tag=5):
+class BootstrapOffer(_Message, frozen=True, tag=5):
     """Proposes a new cluster's first entry, which the receiver accepts or permanently rejects."""
 
     proposal: VoterSet
 
 
-class BirthAnswer(_Message, frozen=True, tag=6):
-    """Accepts or permanently rejects a `BirthOffer`. Sent only once the decision is durable."""
+class BootstrapReply(_Message, frozen=True, tag=6):
+    """Accepts or permanently rejects a `BootstrapOffer`. Sent only once the decision is durable."""
 
     cluster_id: Number
     accepted: bool
@@ -221,13 +223,13 @@ class Promise(_Message, frozen=True, tag=15):
     voters: Annotated[tuple[VotersInPlay, ...], _MANY]
 
 
-class PrepareRefused(_Message, frozen=True, tag=16):
+class PrepareRejected(_Message, frozen=True, tag=16):
     ballot: Ballot
     promised: Ballot
     leader: Number
 
 
-class TransferOrder(_Message, frozen=True, tag=17):
+class TransferRequest(_Message, frozen=True, tag=17):
     """Tells the receiver to take over from the leader of `ballot` immediately."""
 
     ballot: Ballot
@@ -281,13 +283,13 @@ class HeartbeatAck(_Message, frozen=True, tag=21):
     commit: Number
     round: Number
     clock_us: Number
-    protocol: Number = SPEAKS[1]
+    protocol: Number = PROTOCOL_VERSIONS[1]
     """The sender's newest protocol version. It cannot store entries of a later version."""
     abstains: bool = False
     """Whether the sender was removed on request, and so must not be promoted automatically."""
 
 
-class BallotRefused(_Message, frozen=True, tag=22):
+class BallotRejected(_Message, frozen=True, tag=22):
     """Rejects a ballot that is lower than the one that the sender has promised."""
 
     ballot: Ballot
@@ -325,7 +327,7 @@ class AppendMismatch(_Message, frozen=True, tag=32):
     matches: Number
 
 
-class Behind(_Message, frozen=True, tag=33):
+class SnapshotNeeded(_Message, frozen=True, tag=33):
     """Tells a follower that it needs a snapshot, because its log ends before `base`.
 
     The leader's log starts after `base`. Unordered.
@@ -430,7 +432,7 @@ class Reply(_Message, frozen=True, tag=53):
     """The mark up to which the server has applied the log. Empty if it was already sent."""
 
 
-class NotTaken(_Message, frozen=True, tag=54):
+class RequestNotAppended(_Message, frozen=True, tag=54):
     """Reports that this attempt was not appended to the log and never will be.
 
     `session` is 0 in reply to an `OpenSession`.
@@ -657,7 +659,7 @@ class AdminRequest(_Message, frozen=True, tag=65):
     """The name whose credentials to revoke or reinstate, or a key fingerprint in hex."""
 
 
-class Dismissed(_Message, frozen=True, tag=66):
+class Removed(_Message, frozen=True, tag=66):
     """The leader's notice that the receiver has been removed from the voters on request.
 
     A majority of the remaining voters have the change, so the receiver is no longer needed.
@@ -713,15 +715,15 @@ class MulticastBody(_Message, frozen=True, tag=70):
 
 
 Message: TypeAlias = (
-    Seek
+    Discover
     | Beacon
-    | Claim
-    | Claimed
-    | Encounter
-    | Encountered
+    | IdentityProbe
+    | IdentityConflict
+    | ClusterProbe
+    | ClusterProbeReply
     | ClusterDissolved
-    | BirthOffer
-    | BirthAnswer
+    | BootstrapOffer
+    | BootstrapReply
     | Join
     | ElectionMessage
     | NominateHint
@@ -729,17 +731,17 @@ Message: TypeAlias = (
     | PreVoteReply
     | Prepare
     | Promise
-    | PrepareRefused
-    | TransferOrder
+    | PrepareRejected
+    | TransferRequest
     | Pull
     | PullReply
     | Heartbeat
     | HeartbeatAck
-    | BallotRefused
+    | BallotRejected
     | Append
     | AppendAck
     | AppendMismatch
-    | Behind
+    | SnapshotNeeded
     | SnapshotPull
     | SnapshotPart
     | ReadIndex
@@ -748,7 +750,7 @@ Message: TypeAlias = (
     | SessionOpened
     | Request
     | Reply
-    | NotTaken
+    | RequestNotAppended
     | Query
     | Answer
     | QueryFailed
@@ -762,7 +764,7 @@ Message: TypeAlias = (
     | EndSession
     | SessionEnded
     | AdminRequest
-    | Dismissed
+    | Removed
     | KeyRequest
     | KeyAnswer
     | Goodbye
@@ -772,8 +774,8 @@ Message: TypeAlias = (
 
 ORDERED: frozenset[type] = frozenset(
     {
-        BirthOffer,
-        BirthAnswer,
+        BootstrapOffer,
+        BootstrapReply,
         PullReply,
         Append,
         AppendMismatch,
@@ -782,7 +784,7 @@ ORDERED: frozenset[type] = frozenset(
         SessionOpened,
         Request,
         Reply,
-        NotTaken,
+        RequestNotAppended,
         Query,
         Answer,
         QueryFailed,
@@ -794,7 +796,7 @@ ORDERED: frozenset[type] = frozenset(
         EndSession,
         SessionEnded,
         AdminRequest,
-        Dismissed,
+        Removed,
         KeyRequest,
         KeyAnswer,
         NoopRequest,
@@ -803,4 +805,23 @@ ORDERED: frozenset[type] = frozenset(
 )
 """The message types that travel on the reliable FIFO link. All others bypass it."""
 
-deprecated_aliases(__name__, {"Order": "distinv.wire.messages.AdminRequest"})
+deprecated_aliases(
+    __name__,
+    {
+        "Seek": "Discover",
+        "Claim": "IdentityProbe",
+        "Claimed": "IdentityConflict",
+        "Encounter": "ClusterProbe",
+        "Encountered": "ClusterProbeReply",
+        "Behind": "SnapshotNeeded",
+        "NotTaken": "RequestNotAppended",
+        "Dismissed": "Removed",
+        "BirthOffer": "BootstrapOffer",
+        "BirthAnswer": "BootstrapReply",
+        "PrepareRefused": "PrepareRejected",
+        "BallotRefused": "BallotRejected",
+        "TransferOrder": "TransferRequest",
+        "SPEAKS": "PROTOCOL_VERSIONS",
+        "Order": "AdminRequest",
+    },
+)

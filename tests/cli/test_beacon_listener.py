@@ -22,7 +22,7 @@ from distinv.testing.ports import free_port
 from distinv.transport.api import Address, Datagram
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.messages import Beacon, Seek
+from distinv.wire.messages import Beacon, Discover
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
 
 pytestmark = pytest.mark.anyio
@@ -85,7 +85,7 @@ def test_latest_beacon_of_a_process_wins() -> None:
 
 
 def test_listener_ignores_other_datagrams() -> None:
-    sent = datagrams(encode(Seek("shop")), b"no message")
+    sent = datagrams(encode(Discover("shop")), b"no message")
     assert listener_after(*sent, b"", b"no datagram").servers == ()
 
 

@@ -16,7 +16,7 @@ from distinv.entry import Ballot, NodeId
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.events import Notice
-from distinv.wire.frame import SPEAKS, mismatch
+from distinv.wire.frame import PROTOCOL_VERSIONS, mismatch
 from distinv.wire.messages import DiskSpace, KeyInUse, KeyUser, LogStatus, ServerInfo, StatusReply
 
 NAMES = {1: "north", 2: "south", 3: "east", 4: "west"}
@@ -385,10 +385,10 @@ def test_different_key_is_only_a_note_for_a_healthy_cluster() -> None:
 
 def test_doctor_reports_a_protocol_version_mismatch() -> None:
     """The mismatch is detected from a beacon or from a failed handshake."""
-    later = (SPEAKS[1] + 1, SPEAKS[1] + 2)
+    later = (PROTOCOL_VERSIONS[1] + 1, PROTOCOL_VERSIONS[1] + 2)
     (problem,) = extra_findings(servers=(seen_server(4, speaks=later),))
     assert problem.text == (
-        f"no protocol version in common with 10.0.0.9:4004: {mismatch(later, SPEAKS)}. Upgrade "
+        f"no protocol version in common with 10.0.0.9:4004: {mismatch(later, PROTOCOL_VERSIONS)}. Upgrade "
         "the older side"
     )
     assert not problem.good

@@ -20,11 +20,11 @@ from distinv.wire.messages import (
     Answer,
     Beacon,
     ClusterDissolved,
+    Discover,
     EndSession,
     HistoryAnswer,
     HistoryQuery,
     Message,
-    NotTaken,
     OpenSession,
     Ping,
     Pong,
@@ -32,7 +32,7 @@ from distinv.wire.messages import (
     QueryFailed,
     Reply,
     Request,
-    Seek,
+    RequestNotAppended,
     ServerInfo,
     Servers,
     SessionEnded,
@@ -161,7 +161,7 @@ class FakeServer(EndpointHost):
 
     def on_message(self, incoming: Incoming) -> None:
         message = decode_untrusted(incoming.body)
-        if isinstance(message, Seek):
+        if isinstance(message, Discover):
             if message.cluster_name == CLUSTER:
                 gone = incoming.cluster_id == self.gone.cluster_id
                 answer = self.gone if gone else self._beacon()
@@ -220,7 +220,7 @@ class FakeServer(EndpointHost):
     def reject(self, peer: NodeId, session: int, number: int, copy: int, reason: str) -> None:
         leader = self.world.leader or 0
         address = self.world.by_node[leader].address if leader else None
-        self.send(peer, NotTaken(session, number, copy, reason, "", leader, address))
+        self.send(peer, RequestNotAppended(session, number, copy, reason, "", leader, address))
 
     def _status(self, number: int) -> StatusReply:
         world = self.world

@@ -10,7 +10,7 @@ from distinv.config import Limits
 from distinv.entry import NodeId
 from distinv.errors import OutcomeUnknown, Overloaded
 from distinv.wire.codec import encode
-from distinv.wire.messages import Message, Reply, Request, Seek, SessionOpened
+from distinv.wire.messages import Discover, Message, Reply, Request, SessionOpened
 
 # --- Limits -----------------------------------------------------------------------------------
 
@@ -62,7 +62,7 @@ def test_malformed_datagrams_are_dropped() -> None:
     client = next(iter(server.clients))
     for body in (b"", b"\xff", b"\x91\xcc\xfe"):
         server.endpoint.send(client, body, world.now)
-    server.send(client, Seek("shop"))
+    server.send(client, Discover("shop"))
     world.answer(world.submit(b"b"))
 
 

@@ -9,7 +9,7 @@ from client_world import MILLISECOND, FakeServer, World
 from distinv.config import Limits
 from distinv.entry import NodeId
 from distinv.errors import DistinvError, InvalidRequest, VersionMismatch
-from distinv.wire.messages import Message, NotTaken, Request
+from distinv.wire.messages import Message, Request, RequestNotAppended
 
 
 def test_command_completes_with_its_result() -> None:
@@ -120,7 +120,7 @@ def test_unreadable_command_fails_without_blocking_the_stream(
         if isinstance(message, Request) and message.command == b"bad":
             server.send(
                 peer,
-                NotTaken(message.session, message.number, 1, reason, "no", 0, None),
+                RequestNotAppended(message.session, message.number, 1, reason, "no", 0, None),
             )
             return True
         return False

@@ -25,14 +25,14 @@ from distinv.core.birth import (
     SendResponse,
 )
 from distinv.entry import NO_BALLOT, NodeId, VoterSet
-from distinv.storage.api import BirthRecord
+from distinv.storage.api import BootstrapRecord
 from distinv.testing.virtual_network import EventQueue
-from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer
+from distinv.wire.messages import Beacon, BootstrapOffer, BootstrapReply
 
 MS = 1_000
 TIMING = Timing(discovery_window_us=300 * MS)
 LIMITS = Limits()
-NOTHING = BirthRecord(None, ())
+NOTHING = BootstrapRecord(None, ())
 EVENTS_MAX = 50_000
 CRASHED_US = 400 * MS
 """Maximum downtime of a crashed server during the fault phase."""
@@ -67,13 +67,13 @@ class Conditions:
 class Disk:
     """The state that survives a crash."""
 
-    record: BirthRecord = NOTHING
+    record: BootstrapRecord = NOTHING
     log: VoterSet | None = None
     """The first log entry, once the server has bootstrapped or joined a cluster."""
 
-    def apply(self, records: list[BirthRecord | VoterSet]) -> None:
+    def apply(self, records: list[BootstrapRecord | VoterSet]) -> None:
         for record in records:
-            if isinstance(record, BirthRecord):
+            if isinstance(record, BootstrapRecord):
                 self.record = record
             else:
                 assert self.log in (None, record), "a server must belong to only one cluster"
@@ -94,8 +94,8 @@ class Server:
     """Id of this turn's write."""
     durable: int = 0
     bootstrap_write_id: int = 0
-    open: list[BirthRecord | VoterSet] = Factory(list)
-    writes: list[tuple[int, list[BirthRecord | VoterSet]]] = Factory(list)
+    open: list[BootstrapRecord | VoterSet] = Factory(list)
+    writes: list[tuple[int, list[BootstrapRecord | VoterSet]]] = Factory(list)
     held: list[tuple[int, NodeId, Any]] = Factory(list)
 
 
@@ -220,7 +220,7 @@ class BootstrapHarness(EventQueue):
 
     def _join(self, server: Server, cluster: VoterSet) -> None:
         server.birth, server.member = None, cluster
-        server.open += [cluster, BirthRecord(None, ())]
+        server.open += [cluster, BootstrapRecord(None, ())]
 
     def _end_turn(self, server: Server) -> None:
         if server.open:
@@ -239,7 +239,7 @@ class BootstrapHarness(EventQueue):
         ready = [each for each in server.held if each[0] <= server.durable]
         server.held = [each for each in server.held if each[0] > server.durable]
         for _, to, message in ready:
-            if isinstance(message, BirthAnswer) and not message.accepted:
+            if isinstance(message, BootstrapReply) and not message.accepted:
                 self.rejected.add((server.node, message.cluster_id))
             self._send(server.node, to, message)
 
@@ -254,7 +254,7 @@ class BootstrapHarness(EventQueue):
             self._do(server, server.birth.on_durable())
         self._end_turn(server)
 
-    def _write(self, server: Server, records: list[BirthRecord | VoterSet]) -> None:
+    def _write(self, server: Server, records: list[BootstrapRecord | VoterSet]) -> None:
         server.disk.apply(records)
         accepted = server.disk.record.accepted
         if accepted is not None:
@@ -307,10 +307,10 @@ class BootstrapHarness(EventQueue):
         elif isinstance(message, VoterSet):
             if birth is not None and birth.cluster_id == message.cluster_id:
                 self._join(server, message)
-        elif isinstance(message, BirthOffer):
+        elif isinstance(message, BootstrapOffer):
             self._on_offer(server, source, message.proposal)
         elif birth is not None:
-            assert isinstance(message, BirthAnswer)
+            assert isinstance(message, BootstrapReply)
             self._do(server, birth.on_response(source, message, self.now))
         self._end_turn(server)
 
@@ -319,7 +319,7 @@ class BootstrapHarness(EventQueue):
             self._do(server, server.birth.on_offer(source, proposal, self.now))
         elif server.member is not None:
             same = proposal.cluster_id == server.member.cluster_id
-            answer = BirthAnswer(proposal.cluster_id, same, None)
+            answer = BootstrapReply(proposal.cluster_id, same, None)
             server.held.append((self._last_ticket(server), source, answer))
 
     # --- results ------------------------------------------------------------------------------

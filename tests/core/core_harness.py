@@ -29,7 +29,7 @@ from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
 from distinv.testing.simulator.hostile import Silent
 from distinv.testing.virtual_network import EventQueue
 from distinv.wire.batch import SessionCommand, decode_batch
-from distinv.wire.messages import ORDERED, Beacon, BirthAnswer, BirthOffer
+from distinv.wire.messages import ORDERED, Beacon, BootstrapOffer, BootstrapReply
 
 __all__ = [
     "CLUSTER_ID",
@@ -237,7 +237,7 @@ class CoreCluster(EventQueue):
         if cluster_id and target.cluster_id and cluster_id != target.cluster_id:
             return
         birth = target.node.birth
-        if birth is not None and not isinstance(message, (BirthOffer, BirthAnswer)):
+        if birth is not None and not isinstance(message, (BootstrapOffer, BootstrapReply)):
             belongs = cluster_id != 0 and cluster_id == birth.cluster_id
             if not belongs:
                 # As in the engine, an uninitialized server accepts messages only from its own

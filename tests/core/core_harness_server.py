@@ -20,7 +20,7 @@ from distinv.entry import Ballot, Entry, NodeId
 from distinv.storage.api import Record
 from distinv.storage.memory import MemoryStorage
 from distinv.wire.batch import LogCommand
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import Append, PullReply
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ class Server:
     cluster: CoreCluster
     id: NodeId
     expect: int = 0
-    protocol: int = SPEAKS[1]
+    protocol: int = PROTOCOL_VERSIONS[1]
     """Newest protocol version that the server supports. A change takes effect at the next start."""
     storage: MemoryStorage = Factory(MemoryStorage)
     sync_us: int = 100
@@ -99,7 +99,7 @@ class Server:
             random=random,
             now=cluster.now,
             has_client_data=False,
-            speaks=(SPEAKS[0], self.protocol),
+            speaks=(PROTOCOL_VERSIONS[0], self.protocol),
         )
         self.node = Node(
             startup,

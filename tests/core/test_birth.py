@@ -12,7 +12,7 @@ from sweeps import sweep
 from distinv.core import events
 from distinv.core.events import ServerState
 from distinv.entry import NO_BALLOT, Ballot, NodeId, VoterSet
-from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer, Heartbeat, Join
+from distinv.wire.messages import Beacon, BootstrapOffer, BootstrapReply, Heartbeat, Join
 from distinv.wire.shared_limits import Limit
 
 
@@ -111,7 +111,7 @@ def test_acceptance_counts_only_when_its_own_write_is_durable() -> None:
     server = cluster[1]
     cluster.run(1)
     server.sync_us = 1_800 * MS
-    server.turn(events.Received(NodeId(2), BirthOffer(voter_set([1, 2, 3]))))
+    server.turn(events.Received(NodeId(2), BootstrapOffer(voter_set([1, 2, 3]))))
     assert cluster.run(1_700, lambda: server.pending_writes == 2)
     cluster.run(400)
     assert server.pending_writes == 1, "the rejection is durable, but the acceptance is not"
@@ -134,13 +134,13 @@ def test_cluster_member_rejects_other_proposals() -> None:
         cluster.cut((server.id, 4), (4, server.id))
     stray.restart()
     proposal = voter_set((2, 3, 4), cluster_id=5)
-    stray.turn(events.Received(NodeId(2), BirthOffer(proposal)))
+    stray.turn(events.Received(NodeId(2), BootstrapOffer(proposal)))
     assert stray.node.birth is not None
     assert stray.node.birth.accepted == proposal
     cluster.heal()
     cluster.settle()
     assert stray.cluster_id == CLUSTER_ID
-    denials = cluster.messages(BirthAnswer, to=4)
+    denials = cluster.messages(BootstrapReply, to=4)
     assert denials
     assert not any(answer.accepted for answer in denials)
 
@@ -156,22 +156,22 @@ def test_member_rejects_a_proposal_only_once_its_log_is_durable() -> None:
     assert learner.node.birth is not None
     learner.stalled = True
     assert cluster.run(5_000, lambda: learner.node.birth is None)
-    learner.turn(events.Received(NodeId(9), BirthOffer(voter_set((4, 8, 9), cluster_id=5))))
-    assert cluster.messages(BirthAnswer, source=4) == []
+    learner.turn(events.Received(NodeId(9), BootstrapOffer(voter_set((4, 8, 9), cluster_id=5))))
+    assert cluster.messages(BootstrapReply, source=4) == []
     learner.stalled = False
     learner.sync()
-    assert cluster.messages(BirthAnswer, source=4) == [BirthAnswer(5, False, None)]
+    assert cluster.messages(BootstrapReply, source=4) == [BootstrapReply(5, False, None)]
 
 
 def test_server_keeps_its_leader_when_bootstrap_completes_late() -> None:
     cluster = CoreCluster(3, bootstrapped=False)
     cluster.isolate(3)
     server, leader = cluster[3], NodeId(1)
-    server.turn(events.Received(leader, BirthOffer(voter_set((1, 2, 3)))))
+    server.turn(events.Received(leader, BootstrapOffer(voter_set((1, 2, 3)))))
     cluster.run(1)
     server.turn(events.Received(leader, Heartbeat(Ballot(1, leader), 1, 1, 0)))
     assert (server.cluster_id, server.node.leader) == (0, leader)
-    server.turn(events.Received(leader, BirthAnswer(CLUSTER_ID, True, None)))
+    server.turn(events.Received(leader, BootstrapReply(CLUSTER_ID, True, None)))
     assert server.node.role._suspect_at > cluster.now, "it must not call an election"
     cluster.run(100)
     assert (server.cluster_id, server.node.leader) == (CLUSTER_ID, leader)
@@ -204,7 +204,7 @@ def test_wrong_size_proposal_is_rejected_and_then_abandoned() -> None:
         cluster[id].expect = 5
         cluster[id].restart()
     proposal = voter_set((1, 2, 3), cluster_id=5)
-    cluster[1].turn(events.Received(NodeId(2), BirthOffer(proposal)))
+    cluster[1].turn(events.Received(NodeId(2), BootstrapOffer(proposal)))
     cluster.run(2_000)
     birth = cluster[1].node.birth
     assert birth is not None
@@ -216,9 +216,9 @@ def test_member_ignores_a_proposal_for_another_cluster_name() -> None:
     cluster = CoreCluster()
     server = cluster[1]
     voters = voter_set((1, 8, 9)).voters
-    server.turn(events.Received(NodeId(9), BirthOffer(VoterSet("other", 5, voters))))
+    server.turn(events.Received(NodeId(9), BootstrapOffer(VoterSet("other", 5, voters))))
     cluster.run(10)
-    assert cluster.messages(BirthAnswer) == []
+    assert cluster.messages(BootstrapReply) == []
 
 
 @pytest.mark.parametrize(("source", "name"), [(9, "other"), (1, "shop")])

@@ -18,10 +18,10 @@ from distinv.core.birth import (
     odd_voters,
 )
 from distinv.entry import NO_BALLOT, NodeId, Voter, VoterSet
-from distinv.storage.api import BirthRecord
-from distinv.wire.messages import Beacon, BirthAnswer
+from distinv.storage.api import BootstrapRecord
+from distinv.wire.messages import Beacon, BootstrapReply
 
-BLANK = BirthRecord(None, ())
+BLANK = BootstrapRecord(None, ())
 LIMITS = Limits()
 
 
@@ -29,7 +29,7 @@ def birth(
     node: int,
     *,
     expect: int = 3,
-    record: BirthRecord = BLANK,
+    record: BootstrapRecord = BLANK,
     limits: Limits = LIMITS,
     seed: float = 0,
     joins: int = 0,
@@ -89,7 +89,7 @@ def test_servers_on_the_same_host_count_separately() -> None:
     assert machine.sees == (2, 3)
 
 
-def responses(actions: list[BootstrapAction]) -> list[BirthAnswer]:
+def responses(actions: list[BootstrapAction]) -> list[BootstrapReply]:
     return [action.message for action in actions if isinstance(action, SendResponse)]
 
 
@@ -100,7 +100,7 @@ class BootstrapHarness:
         self.random = Random(seed)
         self.seed = seed
         self.machines = {node: birth(node, expect=count, seed=seed) for node in range(1, count + 1)}
-        self.disks: dict[int, BirthRecord] = dict.fromkeys(self.machines, BLANK)
+        self.disks: dict[int, BootstrapRecord] = dict.fromkeys(self.machines, BLANK)
         self.bootstrapped: dict[int, VoterSet] = {}
         self.waiting: list[tuple[int, int, object]] = []
         self.now = 0
@@ -139,7 +139,7 @@ class BootstrapHarness:
             if self.random.random() < 0.1 or target in self.bootstrapped:
                 return
             there = self.machines[target]
-            if isinstance(message, BirthAnswer):
+            if isinstance(message, BootstrapReply):
                 self.do(target, there.on_response(NodeId(source), message, self.now))
             else:
                 offered = message.proposal  # type: ignore[attr-defined]
@@ -165,22 +165,22 @@ def test_exactly_one_cluster_is_eventually_bootstrapped(count: int) -> None:
 def test_one_proposal_is_accepted_and_others_are_rejected_permanently() -> None:
     machine = birth(1)
     first, second = proposal(10, 1, 2, 3), proposal(20, 1, 2, 3)
-    assert responses(machine.on_offer(NodeId(2), first, 0)) == [BirthAnswer(10, True, None)]
-    assert responses(machine.on_offer(NodeId(3), second, 0)) == [BirthAnswer(20, False, first)]
+    assert responses(machine.on_offer(NodeId(2), first, 0)) == [BootstrapReply(10, True, None)]
+    assert responses(machine.on_offer(NodeId(3), second, 0)) == [BootstrapReply(20, False, first)]
     again = birth(1, record=machine.record())
-    assert responses(again.on_offer(NodeId(2), first, 0)) == [BirthAnswer(10, True, None)]
-    assert responses(again.on_offer(NodeId(3), second, 0)) == [BirthAnswer(20, False, first)]
+    assert responses(again.on_offer(NodeId(2), first, 0)) == [BootstrapReply(10, True, None)]
+    assert responses(again.on_offer(NodeId(3), second, 0)) == [BootstrapReply(20, False, first)]
 
 
 def test_acceptance_is_abandoned_only_when_it_cannot_win() -> None:
     machine = birth(1)
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    machine.on_response(NodeId(2), BirthAnswer(10, False, None), 0)
+    machine.on_response(NodeId(2), BootstrapReply(10, False, None), 0)
     assert machine.accepted is not None, "the third server may still accept"
-    machine.on_response(NodeId(3), BirthAnswer(10, False, None), 0)
+    machine.on_response(NodeId(3), BootstrapReply(10, False, None), 0)
     assert machine.accepted is None
     assert responses(machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)) == [
-        BirthAnswer(10, False, None)
+        BootstrapReply(10, False, None)
     ]
 
 
@@ -197,14 +197,14 @@ RIVALS = {
 def accept_then_get_rejected(machine: Bootstrap, rival: VoterSet | None) -> None:
     """Make the server accept proposal 10, which both other servers then reject."""
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    machine.on_response(NodeId(2), BirthAnswer(10, False, None), 0)
-    machine.on_response(NodeId(3), BirthAnswer(10, False, rival), 0)
+    machine.on_response(NodeId(2), BootstrapReply(10, False, None), 0)
+    machine.on_response(NodeId(3), BootstrapReply(10, False, rival), 0)
 
 
 @pytest.mark.parametrize("name", RIVALS)
 def test_rival_proposal_is_accepted_if_valid(name: str) -> None:
     rival, usable = RIVALS[name]
-    machine = birth(1, record=BirthRecord(None, (5,)))
+    machine = birth(1, record=BootstrapRecord(None, (5,)))
     accept_then_get_rejected(machine, rival)
     assert machine.accepted == (rival if usable else None)
     assert machine.record().refused == (5, 10)
@@ -214,8 +214,8 @@ def test_server_joining_an_existing_cluster_rejects_proposals() -> None:
     machine = birth(1)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     actions = machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    assert responses(actions) == [BirthAnswer(10, False, None)]
-    assert machine.record() == BirthRecord(None, (10,))
+    assert responses(actions) == [BootstrapReply(10, False, None)]
+    assert machine.record() == BootstrapRecord(None, (10,))
 
 
 def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
@@ -229,7 +229,7 @@ def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
 
 def test_server_with_a_full_rejection_list_accepts_nothing() -> None:
     """The server could not record the rejection if it had to abandon the proposal later."""
-    machine = birth(1, record=BirthRecord(None, (5, 6)), limits=Limits(births_refused=2))
+    machine = birth(1, record=BootstrapRecord(None, (5, 6)), limits=Limits(births_refused=2))
     assert machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0) == []
     assert machine.accepted is None
 
@@ -243,7 +243,7 @@ def test_number_of_tracked_uninitialized_peers_is_bounded() -> None:
 
 def test_sole_voter_finishes_bootstrap_after_a_crash() -> None:
     """Simulator seed 86: the acceptance was durable, but the cluster's first entry was not."""
-    accepted = BirthRecord(proposal(10, 1), ())
+    accepted = BootstrapRecord(proposal(10, 1), ())
     actions = birth(1, expect=1, record=accepted).on_deadline(0)
     assert [action for action in actions if isinstance(action, ProposalChosen)]
 
@@ -297,7 +297,7 @@ def test_stuck_bootstrap_warns_once_a_minute() -> None:
     founds.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     (text,) = warnings(founds, 3 * MINUTE)
     assert text.startswith("cannot bootstrap the cluster: no response from s2, s3 for 120 s")
-    full = birth(1, record=BirthRecord(None, (5, 6)), limits=Limits(births_refused=2))
+    full = birth(1, record=BootstrapRecord(None, (5, 6)), limits=Limits(births_refused=2))
     (text,) = warnings(full, 3 * MINUTE)
     assert "remove its data directory" in text
 
@@ -318,7 +318,7 @@ def test_rejected_proposals_back_off_exponentially() -> None:
         if machine.accepted is not None:
             proposals += 1
             for node in (2, 3):
-                rejection = BirthAnswer(machine.accepted.cluster_id, False, None)
+                rejection = BootstrapReply(machine.accepted.cluster_id, False, None)
                 machine.on_response(NodeId(node), rejection, now)
     assert 5 < proposals < 40
     machine.on_beacon(NodeId(2), beacon(2, sees=(1, 3)), now)

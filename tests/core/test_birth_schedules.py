@@ -23,8 +23,8 @@ import distinv.core.birth as bootstrap_module
 from distinv.core.birth import Bootstrap, ProposalChosen, SendResponse, odd_voters
 from distinv.core.quorum import VoterSets, is_quorum
 from distinv.entry import NodeId, VoterSet
-from distinv.storage.api import BirthRecord
-from distinv.wire.messages import BirthAnswer
+from distinv.storage.api import BootstrapRecord
+from distinv.wire.messages import BootstrapReply
 
 TIMEOUT_US = 60_000 * MS
 """Virtual time after healing within which every server must have bootstrapped or joined a
@@ -194,13 +194,13 @@ def test_schedules_contain_the_intended_faults() -> None:
 
 def two_acceptances(birth: Bootstrap, source: NodeId, proposal: VoterSet, now: int) -> Any:
     """Injected bug: accept every proposal."""
-    answer = BirthAnswer(proposal.cluster_id, True, None)
+    answer = BootstrapReply(proposal.cluster_id, True, None)
     return [*birth._accept(proposal, now), SendResponse(source, answer)]
 
 
-def forgets_rejections(birth: Bootstrap) -> BirthRecord:
+def forgets_rejections(birth: Bootstrap) -> BootstrapRecord:
     """Injected bug: forget rejections in a restart."""
-    return BirthRecord(birth.accepted, ())
+    return BootstrapRecord(birth.accepted, ())
 
 
 def gives_up_early(sets: VoterSets, denied: list[NodeId]) -> bool:

@@ -13,11 +13,11 @@ from distinv.core.candidate import Candidate, Stage
 from distinv.election.bully import Bully
 from distinv.entry import NO_BALLOT, ORIGIN, TERM_JUMP_MAX, Ballot, NodeId, Position
 from distinv.wire.messages import (
-    BallotRefused,
+    BallotRejected,
     Heartbeat,
     NominateHint,
     Prepare,
-    PrepareRefused,
+    PrepareRejected,
     PreVote,
     PreVoteReply,
     Promise,
@@ -120,7 +120,7 @@ def test_pre_vote_grant_overrides_an_earlier_denial() -> None:
 def test_candidate_prepares_above_a_late_ballot_rejection() -> None:
     """The server led in term 3, and only now learns that a peer has promised term 9."""
     cluster = isolated_pre_vote(3, dict.fromkeys(THREE, Ballot(3, A)))
-    cluster[1].turn(events.Received(B, BallotRefused(Ballot(3, A), Ballot(9, C), 0)))
+    cluster[1].turn(events.Received(B, BallotRejected(Ballot(3, A), Ballot(9, C), 0)))
     pre_vote(cluster, 2, True)
     assert cluster.messages(Prepare, 1)[0].ballot == Ballot(10, A)
 
@@ -236,9 +236,9 @@ def test_candidate_rejected_by_a_majority_gives_up_at_once() -> None:
     campaign(cluster, 1, Ballot(1, B))
     cluster.run(5)
     ballot = cluster[1].node.promised
-    cluster[1].turn(events.Received(B, PrepareRefused(ballot, Ballot(9, C), 0)))
+    cluster[1].turn(events.Received(B, PrepareRejected(ballot, Ballot(9, C), 0)))
     assert cluster[1].campaigns, "one of three is not enough"
-    cluster[1].turn(events.Received(C, PrepareRefused(ballot, Ballot(9, C), 0)))
+    cluster[1].turn(events.Received(C, PrepareRejected(ballot, Ballot(9, C), 0)))
     assert not cluster[1].campaigns
 
 
@@ -248,7 +248,7 @@ def test_rejections_of_another_ballot_do_not_end_a_campaign() -> None:
     campaign(cluster, 1, Ballot(1, B))
     cluster.run(5)
     for source in (B, C):
-        cluster[1].turn(events.Received(source, PrepareRefused(Ballot(0, A), Ballot(9, C), 0)))
+        cluster[1].turn(events.Received(source, PrepareRejected(Ballot(0, A), Ballot(9, C), 0)))
     assert cluster[1].campaigns
 
 
@@ -291,7 +291,7 @@ def test_candidate_rejects_a_lower_ballot_without_naming_a_leader() -> None:
     cluster.isolate(2)
     campaign(cluster, 2, Ballot(1, B))
     cluster[2].turn(events.Received(A, Heartbeat(Ballot(0, A), 1, 1, 0)))
-    assert cluster.messages(BallotRefused, 2) == [BallotRefused(Ballot(0, A), Ballot(1, B), 0)]
+    assert cluster.messages(BallotRejected, 2) == [BallotRejected(Ballot(0, A), Ballot(1, B), 0)]
 
 
 # --- synchronize ------------------------------------------------------------------------------

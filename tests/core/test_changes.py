@@ -12,7 +12,7 @@ from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.core.events import RequestAnswered
 from distinv.entry import EntryKind, NodeId, decode_voters, encode_voters
-from distinv.wire.messages import Append, AppendAck, Dismissed, Heartbeat, HeartbeatAck
+from distinv.wire.messages import Append, AppendAck, Heartbeat, HeartbeatAck, Removed
 
 QUICK = Timing(autopilot_us=100 * MS, promote_after_us=300 * MS, evict_after_us=5_000 * MS)
 
@@ -333,7 +333,7 @@ def test_removal_is_not_confirmed_until_the_removed_server_knows() -> None:
     cluster.elect(1)
     cluster.settle()
     assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
-    unsent = cluster.hold(lambda message: isinstance(message, Dismissed))
+    unsent = cluster.hold(lambda message: isinstance(message, Removed))
     cluster[1].change_vote(7, 2, votes=False, confirmed=True)
     cluster.run(2_200)
     assert has_voters(cluster, 1, 3, 4)
@@ -374,7 +374,7 @@ def test_removal_of_a_crashed_server_does_not_wait_for_it() -> None:
 
 def test_removal_notice_is_repeated_until_acknowledged() -> None:
     cluster = running_cluster(5, 0)
-    lost = cluster.hold(lambda message: isinstance(message, Dismissed))
+    lost = cluster.hold(lambda message: isinstance(message, Removed))
     cluster[1].change_vote(7, 5, votes=False)
     assert cluster.run(5_000, lambda: len(lost) > 1)
     assert 7 not in cluster[1].responses
@@ -467,9 +467,9 @@ def test_number_of_pending_vote_changes_is_bounded() -> None:
 def test_removal_notice_is_accepted_only_from_the_leader() -> None:
     cluster = running_cluster(3, 1)
     index = cluster[4].node.voters_index
-    cluster[4].turn(events.Received(NodeId(2), Dismissed(False, index)))
+    cluster[4].turn(events.Received(NodeId(2), Removed(False, index)))
     assert not cluster[4].node.abstains
-    cluster[4].turn(events.Received(NodeId(1), Dismissed(False, index)))
+    cluster[4].turn(events.Received(NodeId(1), Removed(False, index)))
     assert cluster[4].node.abstains
 
 

@@ -15,7 +15,7 @@ from distinv.core.log import Log
 from distinv.core.progress import Mode
 from distinv.entry import NO_BALLOT, NO_HASH, Ballot, NodeId, Position
 from distinv.storage.api import BaseRecord, PromiseRecord
-from distinv.wire.messages import Append, AppendAck, Behind, PullReply
+from distinv.wire.messages import Append, AppendAck, PullReply, SnapshotNeeded
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 SHORT = Limits(log_keep_entries=3, append_window_entries=2)
@@ -53,7 +53,7 @@ def test_follower_missing_compacted_entries_resumes_from_a_snapshot() -> None:
     cluster, leader = short()
     cluster.heal()
     assert cluster.run(5_000, lambda: cluster[3].fetches == [A])
-    assert cluster.messages(Behind, 1, 3)
+    assert cluster.messages(SnapshotNeeded, 1, 3)
     cluster[3].install(leader)
     leader.submit(99)
     cluster.settle()
@@ -68,15 +68,15 @@ def test_leader_repeats_behind_until_a_snapshot_is_installed() -> None:
 
 
 def test_follower_ignores_a_stale_behind_message() -> None:
-    """One `Behind` was in flight while the follower caught up, and the other is from an earlier
-    leader.
+    """One `SnapshotNeeded` was in flight while the follower caught up, and the other is from an
+    earlier leader.
     """
     cluster = CoreCluster()
     leader = cluster.elect(1)
     leader.submit(1)
     cluster.settle()
     ballot = leader.node.leader_ballot
-    for message in (Behind(ballot, 2), Behind(Ballot(0, A), 99)):
+    for message in (SnapshotNeeded(ballot, 2), SnapshotNeeded(Ballot(0, A), 99)):
         cluster.post(leader, C, message)
         cluster.run(10)
     assert cluster[3].fetches == []
@@ -132,7 +132,7 @@ def test_ack_below_the_log_base_makes_the_leader_send_behind() -> None:
     assert role.progress_of(C).mode is Mode.PROBE
     leader.turn(events.Received(C, AppendAck(role.ballot, 2, 2, 0, leader.node.clock_us)))
     base = leader.node.log.base.index
-    assert cluster.messages(Behind, 1, 3)[-1] == Behind(role.ballot, base)
+    assert cluster.messages(SnapshotNeeded, 1, 3)[-1] == SnapshotNeeded(role.ballot, base)
     assert role.progress_of(C).mode is Mode.PROBE
 
 

@@ -23,8 +23,8 @@ from distinv.entry import (
     Successor,
     decode_successor,
 )
-from distinv.storage.api import BaseRecord, BirthRecord
-from distinv.wire.frame import SPEAKS
+from distinv.storage.api import BaseRecord, BootstrapRecord
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import AppendAck, Beacon, Heartbeat, HeartbeatAck
 
 LOWER, HIGHER = CLUSTER_ID - 1, CLUSTER_ID + 1
@@ -153,7 +153,7 @@ def test_queued_command_prevents_dissolution() -> None:
 
 def test_dissolution_waits_for_servers_of_an_older_release(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster, leader = settled()
-    monkeypatch.setitem(KIND_SINCE, EntryKind.DISSOLVED, SPEAKS[1] + 1)
+    monkeypatch.setitem(KIND_SINCE, EntryKind.DISSOLVED, PROTOCOL_VERSIONS[1] + 1)
     meet(leader)
     cluster.run(1_000)
     assert EntryKind.DISSOLVED not in kinds(leader)
@@ -268,7 +268,7 @@ def test_malformed_successor_decodes_as_empty() -> None:
 
 
 def blank(*, joins: int = 0, accepted: int = 0) -> Bootstrap:
-    record = BirthRecord(voter_set([1, 2, 3], accepted) if accepted else None, ())
+    record = BootstrapRecord(voter_set([1, 2, 3], accepted) if accepted else None, ())
     return Bootstrap(
         NodeId(1),
         "s1",

@@ -11,11 +11,11 @@ from distinv.core import events
 from distinv.core.protocols import Holdout, Protocols, ReportedVersion
 from distinv.entry import KIND_SINCE, Ballot, Entry, EntryKind, NodeId, make_entry
 from distinv.errors import UpgradeNeeded
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import Append, HeartbeatAck, Pull, PullReply
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
-NEXT = SPEAKS[1] + 1
+NEXT = PROTOCOL_VERSIONS[1] + 1
 """The protocol version of the next release."""
 LATER = 250
 """An entry kind that no release knows."""
@@ -219,12 +219,12 @@ def test_server_does_not_start_on_a_log_of_a_newer_release() -> None:
 
 def test_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
     cluster = CoreCluster()
-    cluster[1].step(events.ProtocolHeard(C, SPEAKS[1]))
+    cluster[1].step(events.ProtocolHeard(C, PROTOCOL_VERSIONS[1]))
     assert cluster[1].node.holdouts() == (), "only a leader reports holdouts"
     cluster[3].crash()
     leader = cluster.elect(1)
     cluster.run(2_000)
-    assert leader.node.cluster_protocol == SPEAKS[1]
+    assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
     assert leader.node.holdouts() == ()
     assert not leader.node.protocol_confirmed
 
@@ -245,7 +245,7 @@ def test_protocol_of_a_client_is_ignored() -> None:
     cluster[1].step(events.ProtocolHeard(NodeId(99), 1))
     leader = cluster.elect(1)
     cluster.settle()
-    assert leader.node.cluster_protocol == SPEAKS[1]
+    assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
 
 
 def test_protocols_evicts_the_longest_silent_non_voter() -> None:

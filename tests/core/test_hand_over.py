@@ -10,7 +10,7 @@ from distinv.core import events
 from distinv.core.events import RequestAnswered
 from distinv.election.bully import Bully
 from distinv.entry import Ballot, NodeId
-from distinv.wire.messages import Append, Prepare, PrepareRefused, PreVote, TransferOrder
+from distinv.wire.messages import Append, Prepare, PrepareRejected, PreVote, TransferRequest
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
@@ -95,13 +95,13 @@ def test_transfer_fails_if_the_leader_is_isolated_before_catch_up() -> None:
 
 
 def test_transfer_fails_if_the_successor_is_never_told() -> None:
-    """Sending `TransferOrder` is not success, even if the leadership then ends for another
+    """Sending `TransferRequest` is not success, even if the leadership then ends for another
     reason.
     """
     cluster = CoreCluster(timing=Timing(transfer_us=5_000 * MS))
     leader = cluster.elect(1)
     cluster.settle()
-    lost = cluster.hold(lambda message: isinstance(message, TransferOrder))
+    lost = cluster.hold(lambda message: isinstance(message, TransferRequest))
     leader.transfer(7, 3)
     assert lost
     cluster.isolate(1)
@@ -154,7 +154,7 @@ def test_successor_is_not_told_to_campaign_until_it_has_caught_up() -> None:
     leader.submit(1)
     leader.turn(events.TransferLeadership(C))
     cluster.run(300)
-    assert cluster.messages(TransferOrder) == []
+    assert cluster.messages(TransferRequest) == []
     cluster[3].stalled = False
     cluster[3].sync()
     assert cluster.run(50, lambda: cluster[3].serves)
@@ -166,7 +166,7 @@ def test_follower_ignores_a_transfer_request() -> None:
     cluster.settle()
     cluster[2].turn(events.TransferLeadership(C))
     cluster.run(1_000)
-    assert cluster.messages(TransferOrder) == []
+    assert cluster.messages(TransferRequest) == []
     assert leader.serves
 
 
@@ -187,7 +187,7 @@ def test_transfer_in_progress_keeps_its_target() -> None:
     cluster.settle()
     leader.turn(events.TransferLeadership(C), events.TransferLeadership(B))
     assert cluster.run(50, lambda: cluster[3].serves)
-    assert {to for _, to, message in cluster.sent if isinstance(message, TransferOrder)} == {C}
+    assert {to for _, to, message in cluster.sent if isinstance(message, TransferRequest)} == {C}
 
 
 def test_preempt_transfers_leadership_to_a_higher_id() -> None:
@@ -197,7 +197,7 @@ def test_preempt_transfers_leadership_to_a_higher_id() -> None:
     cluster.run(cluster.timing.suspect_ceiling_us // MS - 100)
     assert leader.serves, "the new leadership must settle first"
     assert cluster.run(500, lambda: cluster[3].serves)
-    assert [to for _, to, message in cluster.sent if isinstance(message, TransferOrder)] == [3]
+    assert [to for _, to, message in cluster.sent if isinstance(message, TransferRequest)] == [3]
     assert len(cluster.messages(PreVote)) == asked, "the transfer must not need an election"
     cluster.run(10_000)
     assert cluster.leader is cluster[3]
@@ -210,7 +210,7 @@ def test_preempt_does_not_transfer_to_a_crashed_server() -> None:
     cluster[3].crash()
     cluster.run(10_000)
     assert leader.serves
-    assert cluster.messages(TransferOrder) == []
+    assert cluster.messages(TransferRequest) == []
     cluster[3].start()
     assert cluster.run(5_000, lambda: cluster[3].serves)
 
@@ -219,10 +219,10 @@ def test_follower_accepts_a_transfer_only_from_its_current_leader() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()
-    cluster[3].turn(events.Received(B, TransferOrder(leader.node.leader_ballot)))
-    cluster[3].turn(events.Received(A, TransferOrder(Ballot(0, A))))
+    cluster[3].turn(events.Received(B, TransferRequest(leader.node.leader_ballot)))
+    cluster[3].turn(events.Received(A, TransferRequest(Ballot(0, A))))
     assert not cluster[3].campaigns
-    cluster[3].turn(events.Received(A, TransferOrder(leader.node.leader_ballot)))
+    cluster[3].turn(events.Received(A, TransferRequest(leader.node.leader_ballot)))
     assert cluster[3].campaigns
 
 
@@ -235,7 +235,7 @@ def test_transfer_from_an_older_leader_does_not_bypass_stickiness() -> None:
     promised = cluster[3].node.promised
     cluster[3].turn(events.Received(A, Prepare(Ballot(promised.term + 1, A), first, 1)))
     assert cluster[3].node.promised == promised
-    assert cluster.messages(PrepareRefused, 3)
+    assert cluster.messages(PrepareRejected, 3)
 
 
 def test_leader_stays_if_no_voter_has_a_better_clock() -> None:
@@ -249,7 +249,7 @@ def test_leader_stays_if_no_voter_has_a_better_clock() -> None:
     leader.submit(1)
     cluster.run(1_000)
     assert any("clock differs" in line for line in leader.log_lines)
-    assert cluster.messages(TransferOrder) == []
+    assert cluster.messages(TransferRequest) == []
     assert leader.serves
     assert cluster.numbers() == [1]
     assert cluster.committed[-1].time_us == 0, "none of these clocks may be trusted"

@@ -37,7 +37,7 @@ from distinv.wire.messages import (
     Heartbeat,
     HeartbeatAck,
     Prepare,
-    PrepareRefused,
+    PrepareRejected,
     PreVote,
     Promise,
 )
@@ -209,8 +209,8 @@ def test_2_promise_survives_a_crash() -> None:
     assert cluster.messages(Promise, 2)
     cluster[2].restart()
     cluster[2].turn(events.Received(A, prepare(4, 1)))
-    assert cluster.messages(PrepareRefused, 2) == [
-        PrepareRefused(Ballot(4, A), Ballot(5, C), 0),
+    assert cluster.messages(PrepareRejected, 2) == [
+        PrepareRejected(Ballot(4, A), Ballot(5, C), 0),
     ]
 
 

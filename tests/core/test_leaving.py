@@ -14,7 +14,7 @@ from distinv.config import Timing
 from distinv.core import events
 from distinv.entry import NodeId
 from distinv.server.leaving import Leaving
-from distinv.wire.messages import Dismissed
+from distinv.wire.messages import Removed
 
 
 def leave(cluster: CoreCluster, id: int, after_ms: int = 0) -> None:
@@ -44,7 +44,7 @@ def leave(cluster: CoreCluster, id: int, after_ms: int = 0) -> None:
 
 
 def may_stop(cluster: CoreCluster, id: int) -> bool:
-    return any(each.stop for each in cluster.messages(Dismissed, to=id))
+    return any(each.stop for each in cluster.messages(Removed, to=id))
 
 
 def terms(cluster: CoreCluster) -> int:

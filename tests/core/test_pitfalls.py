@@ -16,7 +16,7 @@ from distinv.election.bully import Bully
 from distinv.election.ring import Ring
 from distinv.entry import Ballot, NodeId
 from distinv.testing.simulator.hostile import AlwaysMe, Silent
-from distinv.wire.messages import AppendAck, BallotRefused, Heartbeat, Prepare, Promise
+from distinv.wire.messages import AppendAck, BallotRejected, Heartbeat, Prepare, Promise
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, "none": Silent}
@@ -217,7 +217,7 @@ def test_preparing_above_a_ballot_rejection_is_rate_limited() -> None:
     for step in range(100):
         ballot = leader.node.promised
         high = Ballot(ballot.term + 1 + step, C)
-        leader.turn(events.Received(C, BallotRefused(ballot, high, 0)))
+        leader.turn(events.Received(C, BallotRejected(ballot, high, 0)))
         cluster.run(10)
     ballots = {message.ballot for message in cluster.messages(Prepare, 1)[prepared:]}
     assert 1 <= len(ballots) <= 4
@@ -228,7 +228,7 @@ def test_ballot_rejection_naming_another_leader_ends_the_leadership() -> None:
     leader = cluster.elect(1)
     cluster.settle()
     ballot = leader.node.leader_ballot
-    leader.turn(events.Received(B, BallotRefused(ballot, Ballot(9, C), C)))
+    leader.turn(events.Received(B, BallotRejected(ballot, Ballot(9, C), C)))
     assert not leader.leads
     assert leader.node.leader is None
 
@@ -237,7 +237,7 @@ def test_rejection_of_another_ballot_is_ignored() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()
-    leader.turn(events.Received(B, BallotRefused(Ballot(0, A), Ballot(9, C), C)))
+    leader.turn(events.Received(B, BallotRejected(Ballot(0, A), Ballot(9, C), C)))
     assert leader.serves
 
 
@@ -245,7 +245,7 @@ def test_ballot_rejection_from_a_non_member_is_ignored() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()
-    rejection = BallotRefused(leader.node.leader_ballot, Ballot(9, C), 0)
+    rejection = BallotRejected(leader.node.leader_ballot, Ballot(9, C), 0)
     leader.turn(events.Received(NodeId(77), rejection))
     assert leader.serves
 
@@ -258,7 +258,7 @@ def test_transferring_leader_does_not_prepare_against_its_successor() -> None:
     leader.turn(events.TransferLeadership(C))
     cluster.run(20)
     prepared = len(cluster.messages(Prepare, 1))
-    rejection = BallotRefused(leader.node.leader_ballot, cluster[3].node.promised, 0)
+    rejection = BallotRejected(leader.node.leader_ballot, cluster[3].node.promised, 0)
     leader.turn(events.Received(C, rejection))
     cluster.run(20)
     assert len(cluster.messages(Prepare, 1)) == prepared

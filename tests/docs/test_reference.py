@@ -59,7 +59,7 @@ def test_every_chunk_stands_in_the_table() -> None:
 
 
 def test_the_reasons_of_a_refusal_are_told() -> None:
-    """Those that `NotTaken` may bear, as far as anything in the source sends them."""
+    """Those that `RequestNotAppended` may bear, as far as anything in the source sends them."""
     text = (DOCS / "protocol.md").read_text("utf-8")
     server = "".join(
         path.read_text("utf-8")

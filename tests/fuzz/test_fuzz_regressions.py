@@ -43,10 +43,10 @@ from distinv.wire.messages import (
     AdminRequest,
     Append,
     AppendMismatch,
-    BallotRefused,
+    BallotRejected,
     Beacon,
-    BirthAnswer,
-    BirthOffer,
+    BootstrapOffer,
+    BootstrapReply,
     EndSession,
     PreVoteReply,
     Promise,
@@ -208,9 +208,9 @@ def test_rejected_bootstrap_offers_are_bounded() -> None:
     ids = sorted((scenario.victim.id, scenario.stranger.id, scenario.voter.id))
     for cluster in range(1, 100):
         voters = tuple(Voter(node, "x") for node in ids)
-        scenario.send(BirthOffer(VoterSet("shop", cluster, voters)))
+        scenario.send(BootstrapOffer(VoterSet("shop", cluster, voters)))
         for voter in (True, False):
-            scenario.send(BirthAnswer(cluster, False, None), voter=voter)
+            scenario.send(BootstrapReply(cluster, False, None), voter=voter)
         scenario.turn(500)
     assert scenario.node.birth is not None
     assert len(scenario.node.birth._refused) <= scenario.net.config.limits.births_refused
@@ -387,7 +387,7 @@ def test_leader_limits_its_term_jump_after_a_rejected_ballot() -> None:
     scenario = Scenario(LEADER)
     ballot = scenario.node.promised
     out_of_reach = Ballot(ballot.term + 2 * TERM_JUMP_MAX, scenario.voter.id)
-    scenario.send(BallotRefused(ballot, out_of_reach, 0), voter=True)
+    scenario.send(BallotRejected(ballot, out_of_reach, 0), voter=True)
     assert scenario.node.promised.term == ballot.term + TERM_JUMP_MAX
 
 

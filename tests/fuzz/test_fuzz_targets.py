@@ -327,14 +327,14 @@ def test_corpus_covers_every_operation_and_query() -> None:
 def test_corpus_covers_the_cluster_life_cycle() -> None:
     corpus = captured(True)
     kinds = {type(decode_untrusted(body)).__name__ for body in corpus.messages}
-    assert kinds >= {"BirthOffer", "Promise", "Append", "Request", "Answer", "AppendMismatch"}
+    assert kinds >= {"BootstrapOffer", "Promise", "Append", "Request", "Answer", "AppendMismatch"}
     assert kinds >= {
-        "Behind",
+        "SnapshotNeeded",
         "SnapshotPull",
         "SnapshotPart",
         "AdminRequest",
-        "TransferOrder",
-        "Dismissed",
+        "TransferRequest",
+        "Removed",
     }
     assert corpus.commands
     assert corpus.queries

@@ -1,4 +1,6 @@
-"""The client handler appends each command once and in order, and `NotTaken` is always accurate."""
+"""The client handler appends each command once and in order, and `RequestNotAppended` is always
+accurate.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +29,12 @@ from distinv.wire.batch import (
 from distinv.wire.messages import (
     Answer,
     EndSession,
-    NotTaken,
     OpenSession,
     Query,
     QueryFailed,
     Reply,
     Request,
+    RequestNotAppended,
     SessionEnded,
     SessionOpened,
 )
@@ -167,12 +169,14 @@ class HandlerHarness:
         self.client_handler.view = situation
         self.client_handler.on_leadership(situation.serving)
 
-    def not_taken(self, number: int, copy: int, reason: str, detail: str = "") -> NotTaken:
+    def not_taken(
+        self, number: int, copy: int, reason: str, detail: str = ""
+    ) -> RequestNotAppended:
         leader, address = (
             self.client_handler.view.leader or 0,
             self.client_handler.view.leader_address,
         )
-        return NotTaken(self.session, number, copy, reason, detail, leader, address)
+        return RequestNotAppended(self.session, number, copy, reason, detail, leader, address)
 
 
 # --- once, and in order -----------------------------------------------------------------------
@@ -327,13 +331,13 @@ def test_follower_relays_the_leaders_rejection(reason: str, heard: str) -> None:
     harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
     harness.client_handler.on_request(TILL, Request(harness.session, 1, 2, 1, b"ship", True))
     harness.client_handler.take_messages()
-    rejection = NotTaken(harness.session, 1, 1, reason, "why", 0, None)
+    rejection = RequestNotAppended(harness.session, 1, 1, reason, "why", 0, None)
     harness.client_handler.on_rejected(OTHER, rejection)
     assert harness.client_handler.take_messages() == [], "the sender is not the leader"
     harness.client_handler.on_rejected(LEADER, rejection)
     ((client, message),) = harness.client_handler.take_messages()
     assert client == TILL
-    assert isinstance(message, NotTaken)
+    assert isinstance(message, RequestNotAppended)
     assert (message.number, message.reason, message.detail) == (1, heard, "why")
     assert message.copy == 1, "the second attempt may still be accepted"
     assert message.leader == LEADER, "naming a leader keeps the client at this follower"
@@ -345,7 +349,7 @@ def test_nothing_is_forwarded_without_a_leader(situation: LeadershipView) -> Non
     harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
     ((client, message),) = harness.client_handler.take_messages()
     assert client == TILL
-    assert isinstance(message, NotTaken)
+    assert isinstance(message, RequestNotAppended)
 
 
 def test_new_leader_does_not_reject_an_attempt_it_forwarded() -> None:
@@ -383,7 +387,7 @@ def test_submitted_but_not_appended_command_is_rejected() -> None:
 
 
 def test_command_appended_by_deposed_leader_may_still_commit() -> None:
-    """`NotTaken` would be wrong here, because the next leader may have the entry."""
+    """`RequestNotAppended` would be wrong here, because the next leader may have the entry."""
     harness = HandlerHarness()
     harness.ask(1)
     commands = harness.submitted()

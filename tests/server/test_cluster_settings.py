@@ -30,7 +30,7 @@ from distinv.wire.batch import (
     decode_batch,
     encode_batch,
 )
-from distinv.wire.messages import Answer, NotTaken, OpenSession, Reply
+from distinv.wire.messages import Answer, OpenSession, Reply, RequestNotAppended
 
 OPEN = OpenCommand(5, "till")
 BALLOT = Ballot(1, 7)
@@ -169,7 +169,7 @@ def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) ->
     result, key = refused(machine)
     resolved = machine.query(query_builders.resolve(key).encode())
     level = machine.query(query_builders.list_levels().encode())
-    other = NotTaken(1, 1, 1, "gap", "", 0, None)
+    other = RequestNotAppended(1, 1, 1, "gap", "", 0, None)
     for message in (Reply(1, 1, result), Answer(1, resolved), Answer(2, level), other):
         assert clients.convert(PRESENT, message, machine) is message
     assert clients.convert(EARLIER, other, machine) is other

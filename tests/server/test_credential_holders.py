@@ -15,7 +15,7 @@ from distinv.wire.endpoint import Incoming
 from distinv.wire.keyring import ClusterSeal
 from distinv.wire.messages import (
     Beacon,
-    Claim,
+    IdentityProbe,
     Join,
     KeyRequest,
     Message,
@@ -24,7 +24,7 @@ from distinv.wire.messages import (
     QueryFailed,
     StatusReply,
     StatusRequest,
-    TransferOrder,
+    TransferRequest,
 )
 
 TILL = make_claims("till-7", "office")
@@ -37,8 +37,8 @@ WHERE = ("10.0.0.9", 4000)
         Beacon("shop", 7, "till", 9, None, Ballot(9, 9), 99, 0, ()),
         Join("till"),
         Prepare(Ballot(9, 9), NO_BALLOT, 99),
-        TransferOrder(Ballot(1, 1)),
-        Claim(1, 5, 5),
+        TransferRequest(Ballot(1, 1)),
+        IdentityProbe(1, 5, 5),
         KeyRequest(1, "offer", b""),
     ],
     ids=lambda message: type(message).__name__,

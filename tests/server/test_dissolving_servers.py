@@ -18,10 +18,10 @@ from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.messages import (
     Beacon,
     ClusterDissolved,
-    Encounter,
-    Encountered,
-    NotTaken,
-    Seek,
+    ClusterProbe,
+    ClusterProbeReply,
+    Discover,
+    RequestNotAppended,
 )
 
 SECOND_US = 1_000_000
@@ -142,8 +142,8 @@ def alone(network: VirtualNetwork) -> Server:
     return server
 
 
-def probes(heard: list[Any]) -> list[Encounter]:
-    return [message for message in heard if isinstance(message, Encounter)]
+def probes(heard: list[Any]) -> list[ClusterProbe]:
+    return [message for message in heard if isinstance(message, ClusterProbe)]
 
 
 def await_probe(server: Server, other: Outsider) -> int:
@@ -189,13 +189,13 @@ def test_only_reply_to_latest_cluster_probe_counts(network: VirtualNetwork) -> N
     second = await_probe(server, other)
     assert first != second
     for answer in (
-        Encountered(first, 77, "s99", True),
-        Encountered(0, 77, "s99", True),
-        Encountered(second, 66, "s99", True),
+        ClusterProbeReply(first, 77, "s99", True),
+        ClusterProbeReply(0, 77, "s99", True),
+        ClusterProbeReply(second, 66, "s99", True),
     ):
         third.say(server, answer)
     assert not has_dissolved(server)
-    other.say(server, Encountered(second, 77, "s99", True))
+    other.say(server, ClusterProbeReply(second, 77, "s99", True))
     assert has_dissolved(server)
     assert verdict(server) == Dissolved(88, 77)
 
@@ -203,7 +203,7 @@ def test_only_reply_to_latest_cluster_probe_counts(network: VirtualNetwork) -> N
 def test_unsolicited_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
-    other.say(server, other.beacon(), Encountered(0, 77, "s99", True))
+    other.say(server, other.beacon(), ClusterProbeReply(0, 77, "s99", True))
     assert network.now < server.config.timing.beacon_us
     assert not has_dissolved(server)
 
@@ -213,7 +213,7 @@ def test_late_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> None:
     other = Outsider(77)
     nonce = await_probe(server, other)
     network.run(server.config.timing.beacon_us + SECOND_US)
-    other.say(server, Encountered(nonce, 77, "s99", True))
+    other.say(server, ClusterProbeReply(nonce, 77, "s99", True))
     network.run(SECOND_US)
     assert not has_dissolved(server)
 
@@ -247,15 +247,15 @@ def test_number_of_tracked_clusters_is_bounded(network: VirtualNetwork) -> None:
 
 def test_only_cluster_with_leader_answers_a_probe(network: VirtualNetwork) -> None:
     server = alone(network)
-    other, ask = Outsider(77), Encounter("shop", 5)
-    assert other.say(server, ask) == [Encountered(5, 88, "s1", False)]
-    assert other.say(server, Encounter("barn", 5)) == []
+    other, ask = Outsider(77), ClusterProbe("shop", 5)
+    assert other.say(server, ask) == [ClusterProbeReply(5, 88, "s1", False)]
+    assert other.say(server, ClusterProbe("barn", 5)) == []
     for quiet in (lone(new_network(), 1, 88, voters=3), start(new_network(), 1)):
         assert other.say(quiet, ask) == []
     network = new_network()
     has_client_data = lone(network, 1, 88, has_client_data=True)
     network.run(10 * SECOND_US)
-    assert other.say(has_client_data, ask) == [Encountered(5, 88, "s1", True)]
+    assert other.say(has_client_data, ask) == [ClusterProbeReply(5, 88, "s1", True)]
 
 
 def test_dissolving_cluster_announces_no_leader(network: VirtualNetwork) -> None:
@@ -264,9 +264,9 @@ def test_dissolving_cluster_announces_no_leader(network: VirtualNetwork) -> None
     other, blank = Outsider(77), Outsider(0)
     nonce = await_probe(server, other)
     assert blank.say(server, blank.beacon(0))[0].leader == 1
-    other.say(server, Encountered(nonce, 77, "s99", True))
+    other.say(server, ClusterProbeReply(nonce, 77, "s99", True))
     assert blank.say(server, blank.beacon(0))[0].leader == 0
-    assert other.say(server, Encounter("shop", 5)) == []
+    assert other.say(server, ClusterProbe("shop", 5)) == []
 
 
 def test_dissolving_cluster_explains_rejection_to_client() -> None:
@@ -274,7 +274,7 @@ def test_dissolving_cluster_explains_rejection_to_client() -> None:
     harness.client_handler.view = LeadershipView(True, False, True, NodeId(1), None, True)
     harness.ask(1)
     (answer,) = harness.replies()
-    assert isinstance(answer, NotTaken)
+    assert isinstance(answer, RequestNotAppended)
     assert (answer.reason, answer.detail) == (
         "no_leader",
         "this cluster is dissolving in favor of another cluster with the same name",
@@ -325,10 +325,10 @@ def test_only_latest_dissolved_clusters_are_remembered(network: VirtualNetwork) 
 def test_client_of_dissolved_cluster_is_notified(network: VirtualNetwork) -> None:
     member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
     client = Outsider(88)
-    dissolved, beacon = client.say(member, Seek("shop"))
+    dissolved, beacon = client.say(member, Discover("shop"))
     assert (dissolved, beacon.cluster_id) == (ClusterDissolved("shop", 88, 77), 77)
-    assert client.say(member, Seek("barn")) == []
-    (beacon,) = Outsider(66).say(member, Seek("shop"))
+    assert client.say(member, Discover("barn")) == []
+    (beacon,) = Outsider(66).say(member, Discover("shop"))
     assert beacon.cluster_id == 77
 
 

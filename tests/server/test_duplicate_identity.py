@@ -12,7 +12,7 @@ from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.server.duplicate_identity import DuplicateIdentity
 from distinv.transport.api import Address
-from distinv.wire.messages import Claim, Claimed
+from distinv.wire.messages import IdentityConflict, IdentityProbe
 
 SECOND = 1_000_000
 NODE = NodeId(0x2A)
@@ -46,7 +46,7 @@ class Process:
         """Probe `other` and process its reply."""
         probe = self.duplicates.probe(now)
         (answer, *_) = other.duplicates.on_claim(probe, HERE, now + travel_us)
-        assert isinstance(answer, Claimed)
+        assert isinstance(answer, IdentityConflict)
         self.duplicates.on_claimed(answer, THERE, now + 2 * travel_us)
 
     @property
@@ -127,7 +127,9 @@ def test_reply_with_unknown_nonce_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
     process.duplicates.probe(60 * SECOND)
     for nonce in range(100):
-        process.duplicates.on_claimed(Claimed(NODE, nonce, 2, 100 * SECOND), THERE, 61 * SECOND)
+        process.duplicates.on_claimed(
+            IdentityConflict(NODE, nonce, 2, 100 * SECOND), THERE, 61 * SECOND
+        )
     assert not process.stops
     assert not process.logged
 
@@ -135,7 +137,9 @@ def test_reply_with_unknown_nonce_is_ignored() -> None:
 def test_reply_about_another_id_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
     nonce = process.duplicates.probe(60 * SECOND).nonce
-    process.duplicates.on_claimed(Claimed(NODE + 1, nonce, 2, 100 * SECOND), THERE, 61 * SECOND)
+    process.duplicates.on_claimed(
+        IdentityConflict(NODE + 1, nonce, 2, 100 * SECOND), THERE, 61 * SECOND
+    )
     assert not process.stops
 
 
@@ -144,22 +148,24 @@ def test_process_ignores_its_own_probes_and_replies() -> None:
     process = Process(1, since=50 * SECOND)
     probe = process.duplicates.probe(60 * SECOND)
     assert process.duplicates.on_claim(probe, HERE, 60 * SECOND) == []
-    process.duplicates.on_claimed(Claimed(NODE, probe.nonce, 1, 100 * SECOND), HERE, 60 * SECOND)
+    process.duplicates.on_claimed(
+        IdentityConflict(NODE, probe.nonce, 1, 100 * SECOND), HERE, 60 * SECOND
+    )
     assert not process.stops
     assert not process.logged
 
 
 def test_probe_for_another_id_is_ignored() -> None:
     process = Process(1, since=0)
-    assert process.duplicates.on_claim(Claim(NODE + 1, 7, 2), THERE, SECOND) == []
+    assert process.duplicates.on_claim(IdentityProbe(NODE + 1, 7, 2), THERE, SECOND) == []
 
 
 def test_probe_gets_a_reply_and_a_counter_probe() -> None:
     """The counter-probe lets both processes detect the duplicate."""
     process = Process(1, since=SECOND)
-    answer, probe = process.duplicates.on_claim(Claim(NODE, 7, 2), THERE, 3 * SECOND)
-    assert answer == Claimed(NODE, 7, 1, 2 * SECOND)
-    assert isinstance(probe, Claim)
+    answer, probe = process.duplicates.on_claim(IdentityProbe(NODE, 7, 2), THERE, 3 * SECOND)
+    assert answer == IdentityConflict(NODE, 7, 1, 2 * SECOND)
+    assert isinstance(probe, IdentityProbe)
     assert (probe.node, probe.boot) == (NODE, 1)
     assert probe.nonce != 7
 
@@ -179,9 +185,9 @@ def test_every_reply_includes_a_probe_until_one_is_answered() -> None:
     now, pause_us = SECOND, Timing().notice_us
     for _ in range(2):
         _, probe = elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now)
-        assert isinstance(probe, Claim)
+        assert isinstance(probe, IdentityProbe)
     answer, *_ = younger.duplicates.on_claim(probe, HERE, now)
-    assert isinstance(answer, Claimed)
+    assert isinstance(answer, IdentityConflict)
     elder.duplicates.on_claimed(answer, THERE, now)
     assert (
         len(elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now + pause_us - 1))
@@ -193,12 +199,12 @@ def test_every_reply_includes_a_probe_until_one_is_answered() -> None:
 def test_mutual_probing_terminates() -> None:
     one, other = Process(1, since=0), Process(2, since=50 * SECOND)
     sides = [(one, THERE), (other, HERE)]
-    messages: list[Claim | Claimed] = [one.duplicates.probe(60 * SECOND)]
+    messages: list[IdentityProbe | IdentityConflict] = [one.duplicates.probe(60 * SECOND)]
     for exchange in range(10):
         hearer, source = sides[(exchange + 1) % 2]
-        answers: list[Claim | Claimed] = []
+        answers: list[IdentityProbe | IdentityConflict] = []
         for message in messages:
-            if isinstance(message, Claimed):
+            if isinstance(message, IdentityConflict):
                 hearer.duplicates.on_claimed(message, source, 60 * SECOND)
             else:
                 answers += hearer.duplicates.on_claim(message, source, 60 * SECOND)

@@ -11,10 +11,10 @@ from distinv.inventory.apply.machine import Applied
 from distinv.server.forwarding import Answer, Forwardable, Forwarder
 from distinv.wire.messages import (
     EndSession,
-    NotTaken,
     OpenSession,
     Reply,
     Request,
+    RequestNotAppended,
     SessionEnded,
     SessionOpened,
 )
@@ -39,7 +39,7 @@ def request(number: int, copy: int = 1, command: bytes = b"ship") -> Request:
         (
             request(1, copy=2),
             Applied(5, 1, 0, b"", "expired"),
-            NotTaken(5, 1, 2, "session_expired", "", 0, None),
+            RequestNotAppended(5, 1, 2, "session_expired", "", 0, None),
         ),
         (EndSession(5, True), Applied(5, 0, 0, b"", "closed"), SessionEnded(5)),
     ],
@@ -68,10 +68,10 @@ def test_rejected_attempt_leaves_later_attempt_pending() -> None:
     forwarder = Forwarder(Limits())
     forwarder.pass_on(TILL, request(1))
     forwarder.pass_on(TILL, request(1, copy=2))
-    assert forwarder.on_rejected(NotTaken(5, 1, 1, "overloaded", "", 0, None)) == TILL
+    assert forwarder.on_rejected(RequestNotAppended(5, 1, 1, "overloaded", "", 0, None)) == TILL
     assert forwarder.decided(DECIDED) == (TILL, Reply(5, 1, b"done"))
     forwarder.pass_on(TILL, request(2, copy=3))
-    rejection = NotTaken(5, 2, 3, "overloaded", "", 0, None)
+    rejection = RequestNotAppended(5, 2, 3, "overloaded", "", 0, None)
     assert forwarder.on_rejected(rejection) == TILL
     assert len(forwarder.waiting) == 0
     assert forwarder.on_rejected(rejection) is None, "no client is waiting"

@@ -19,7 +19,7 @@ from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.frame import parse_header_untrusted
 from distinv.wire.keyring import make_credential, seal_for
-from distinv.wire.messages import Claim
+from distinv.wire.messages import IdentityProbe
 
 SETTINGS = config.lan()
 WINDOW_US = SETTINGS.timing.roll_call_us
@@ -240,7 +240,7 @@ def test_credential_holder_cannot_block_server_startup(network: VirtualNetwork) 
     check = process.check
     till = network.endpoint(9, seal=seal_for(make_credential(KEY, make_claims("till-7", "read"))))
     check.on_deadline(0)
-    till.send_to(process.address, encode(Claim(1, 5, 99)), 0)
+    till.send_to(process.address, encode(IdentityProbe(1, 5, 99)), 0)
     ((_, data),) = till.flush(0)
     asked = len(check.flush(0))
     check.receive(data, ("10.0.0.9", 5_000), 1_000)

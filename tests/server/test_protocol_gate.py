@@ -18,10 +18,10 @@ from distinv.entry import NodeId
 from distinv.errors import VersionMismatch
 from distinv.inventory.protocol import commands
 from distinv.testing.virtual_hosts import Server
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import AdminRequest, Join
 
-NEWEST = SPEAKS[1]
+NEWEST = PROTOCOL_VERSIONS[1]
 
 
 @pytest.fixture(autouse=True)

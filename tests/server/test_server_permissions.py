@@ -37,12 +37,12 @@ from distinv.wire.messages import (
     AdminRequest,
     Answer,
     EndSession,
-    NotTaken,
     OpenSession,
     Query,
     QueryFailed,
     Reply,
     Request,
+    RequestNotAppended,
     SessionOpened,
 )
 
@@ -123,7 +123,7 @@ def test_forbidden_command_does_not_reach_the_log() -> None:
     shop = LeaderHarness()
     session = shop.open(TILL, 2)
     denied = shop.ask(TILL, session, 1, RECEIVE)
-    assert isinstance(denied, NotTaken)
+    assert isinstance(denied, RequestNotAppended)
     assert denied.reason == "permission_denied"
     assert "needs the right 'receive'" in denied.detail
     assert len(shop.ask(TILL, session, 1, b"")) == 1, "a cancellation can use the number"
@@ -137,7 +137,7 @@ def test_only_the_owner_can_use_a_session() -> None:
     shop.apply(SessionCommand(shop.boss, 1, 1, SHIP))
     for number, command in ((1, SHIP), (2, SHIP), (2, b"")):
         denied = shop.ask(TILL, shop.boss, number, command)
-        assert isinstance(denied, NotTaken)
+        assert isinstance(denied, RequestNotAppended)
         assert denied.detail == f"session {shop.boss} does not belong to till-7"
     shop.client_handler.on_end(TILL, EndSession(shop.boss))
     assert shop.client_handler.take_submissions() == []
@@ -162,12 +162,14 @@ def test_follower_forwards_the_clients_claims() -> None:
     (opened,) = shop.replies()
     assert shop.machine.session_name(opened.session) == "till-7"
     claims = encode_claims(SELLER)
-    assert isinstance(shop.ask(FOLLOWER, opened.session, 1, RECEIVE, claims=claims), NotTaken)
+    assert isinstance(
+        shop.ask(FOLLOWER, opened.session, 1, RECEIVE, claims=claims), RequestNotAppended
+    )
     assert len(shop.ask(FOLLOWER, opened.session, 1, SHIP, claims=claims)) == 1
     boss = encode_claims(make_claims("boss", "office"))
-    assert isinstance(shop.ask(TILL, opened.session, 2, RECEIVE, claims=boss), NotTaken), (
-        "a credential holder cannot forward claims"
-    )
+    assert isinstance(
+        shop.ask(TILL, opened.session, 2, RECEIVE, claims=boss), RequestNotAppended
+    ), "a credential holder cannot forward claims"
     shop.client_handler.view = LeadershipView(False, False, True, BOSS, None)
     shop.client_handler.on_request(
         TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True, claims=boss)
@@ -283,7 +285,7 @@ def test_waiting_watcher_is_denied_after_revocation() -> None:
 def test_older_client_gets_a_rejection_reason_it_knows() -> None:
     """With an unknown reason, it would retry until its timeout."""
     shop = LeaderHarness()
-    denied = NotTaken(1, 1, 1, "permission_denied", "boss was revoked", 0, None)
+    denied = RequestNotAppended(1, 1, 1, "permission_denied", "boss was revoked", 0, None)
     for protocol, reason in ((1, "invalid_request"), (2, "permission_denied")):
         found = OlderClients(lambda client, at=protocol: at).convert(BOSS, denied, shop.machine)
         assert found.reason == reason

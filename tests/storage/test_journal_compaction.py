@@ -25,7 +25,7 @@ from distinv.entry import ORIGIN, Ballot, Entry, Position, make_entry
 from distinv.errors import CorruptLog, StorageError
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     EntryRecord,
     PromiseRecord,
     Record,
@@ -268,7 +268,7 @@ class RandomLog:
         if choice < 0.15:
             return PromiseRecord(Ballot(self.written, 1))
         if choice < 0.2:
-            return BirthRecord(None, (self.written,))
+            return BootstrapRecord(None, (self.written,))
         if choice < 0.3:
             del self.log[len(self.log) - min(len(self.log), random.randint(0, 6)) :]
             return TruncateRecord(self.last.index)

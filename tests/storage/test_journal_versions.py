@@ -10,7 +10,7 @@ from storage_kit import SMALL_SEGMENT, journal, read_back, reopened, segment_nam
 
 from distinv.entry import NO_BALLOT, NO_HASH, ORIGIN, Position
 from distinv.errors import CorruptLog
-from distinv.storage.api import BirthRecord
+from distinv.storage.api import BootstrapRecord
 from distinv.storage.format import (
     SECTOR_BYTES,
     check_file_head,
@@ -40,7 +40,7 @@ class FirstOpening(msgspec.Struct, frozen=True, array_like=True, tag=100):
     before: Position
     node: int | None
     cluster_name: str | None
-    birth: BirthRecord
+    birth: BootstrapRecord
 
 
 def segment_of_version_1(number: int, *writes: bytes, cut: int = 0) -> bytes:
@@ -51,7 +51,7 @@ def segment_of_version_1(number: int, *writes: bytes, cut: int = 0) -> bytes:
 
 def directory_of_version_1(path: Path, *, torn: bool = False) -> None:
     """Create a version 1 journal with two used segments and a preallocated third."""
-    opening = FirstOpening(NO_HASH, ORIGIN, None, None, BirthRecord(None, ()))
+    opening = FirstOpening(NO_HASH, ORIGIN, None, None, BootstrapRecord(None, ()))
     body = encode_record(opening, NO_BALLOT) + encode_record(IDENTITY, NO_BALLOT)
     body += b"".join(encode_record(each, BALLOT) for each in (PROMISE, BOOTSTRAP))
     first, digest = encode_write(1, 0, NO_HASH, body)
@@ -146,7 +146,7 @@ def test_empty_version_1_journal_is_upgraded(tmp_path: Path) -> None:
 
 def test_version_1_journal_with_torn_first_write_is_upgraded(tmp_path: Path) -> None:
     (tmp_path / "journal").mkdir()
-    opening = FirstOpening(NO_HASH, ORIGIN, None, None, BirthRecord(None, ()))
+    opening = FirstOpening(NO_HASH, ORIGIN, None, None, BootstrapRecord(None, ()))
     write, _ = encode_write(1, 0, NO_HASH, encode_record(opening, NO_BALLOT) + bytes(600))
     file_of(tmp_path, 1).write_bytes(segment_of_version_1(1, write, cut=SECTOR_BYTES))
     assert read_back(tmp_path)[1], "torn"

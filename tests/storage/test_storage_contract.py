@@ -11,7 +11,7 @@ from storage_kit import journal
 from distinv.entry import NO_BALLOT, Ballot
 from distinv.errors import StorageError
 from distinv.storage.api import (
-    BirthRecord,
+    BootstrapRecord,
     PromiseRecord,
     Record,
     Storage,
@@ -54,7 +54,7 @@ def test_new_storage_is_empty(reopen: Reopen) -> None:
     assert recovered.cluster_name is None
     assert recovered.promised == NO_BALLOT
     assert list(recovered.entries) == []
-    assert recovered.birth == BirthRecord(None, ())
+    assert recovered.birth == BootstrapRecord(None, ())
     assert not recovered.torn
 
 
@@ -77,10 +77,10 @@ def test_latest_promise_and_bootstrap_record_win(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     storage.commit([IDENTITY, PROMISE, PromiseRecord(Ballot(2**63 - 1, 2**63 - 1)), BOOTSTRAP])
-    storage.commit([BirthRecord(None, (1,))])
+    storage.commit([BootstrapRecord(None, (1,))])
     recovered = reopen().recover()
     assert recovered.promised == Ballot(2**63 - 1, 2**63 - 1)
-    assert recovered.birth == BirthRecord(None, (1,))
+    assert recovered.birth == BootstrapRecord(None, (1,))
 
 
 def test_truncated_entries_can_be_replaced(reopen: Reopen) -> None:

@@ -15,7 +15,7 @@ from distinv.entry import ORIGIN, Ballot, Position, Voter, VoterSet, make_entry
 from distinv.errors import StorageError
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     EntryRecord,
     IdentityRecord,
     PromiseRecord,
@@ -27,7 +27,7 @@ from distinv.testing.conformance.storage_fixtures import base_at, contents_of
 
 ballots = st.builds(Ballot, st.integers(1, 2**63 - 1), st.integers(1, 2**63 - 1))
 births = st.builds(
-    BirthRecord,
+    BootstrapRecord,
     st.none() | st.just(VoterSet("shop", 1, (Voter(1, "a"), Voter(2, "b" * 200)))),
     st.lists(st.integers(1, 2**63 - 1), max_size=40).map(tuple),
 )
@@ -120,7 +120,7 @@ class JournalAndMemory(RuleBasedStateMachine):
                 assert isinstance(value, Ballot)
                 made.append(PromiseRecord(value))
             else:
-                assert isinstance(value, BirthRecord)
+                assert isinstance(value, BootstrapRecord)
                 made.append(value)
         return made
 

@@ -16,7 +16,7 @@ from distinv.entry import Entry, NodeId
 from distinv.errors import CorruptLog, StorageError
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     IdentityRecord,
     PromiseRecord,
     Record,
@@ -70,7 +70,7 @@ class NewFileIsTorn(Diary):
 
 class DropsBootstrapRecords(Diary):
     def commit(self, records: Sequence[Record]) -> None:
-        super().commit([record for record in records if not isinstance(record, BirthRecord)])
+        super().commit([record for record in records if not isinstance(record, BootstrapRecord)])
 
 
 class KeepsFirstPromise(Diary):

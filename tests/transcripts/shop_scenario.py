@@ -26,7 +26,15 @@ from distinv.inventory.protocol.outcomes import Accepted, TextRejection, decode_
 from distinv.wire import messages
 from distinv.wire.batch import SessionCommand, decode_batch
 
-_SHOWN = {"OpenSession", "SessionOpened", "Request", "Reply", "NotTaken", "Answer", "QueryFailed"}
+_SHOWN = {
+    "OpenSession",
+    "SessionOpened",
+    "Request",
+    "Reply",
+    "RequestNotAppended",
+    "Answer",
+    "QueryFailed",
+}
 _HIDDEN = {kind.__name__ for kind in get_args(messages.Message)} - _SHOWN
 
 

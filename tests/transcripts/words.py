@@ -143,7 +143,7 @@ def _pre_vote_reply(value: m.PreVoteReply) -> str:
     return f"no, my leader is {letter(value.leader)}"
 
 
-def _rejection(value: m.PrepareRefused | m.BallotRefused) -> str:
+def _rejection(value: m.PrepareRejected | m.BallotRejected) -> str:
     text = f"{ballot(value.ballot)}: I promised {ballot(value.promised)}"
     return text + (f" and follow {letter(value.leader)}" if value.leader else "")
 
@@ -172,7 +172,7 @@ def _read_index_reply(value: m.ReadIndexReply) -> str:
 
 _DETAILS: dict[type, Callable[[Any], str]] = {
     m.Join: lambda value: "send me the log",
-    m.Dismissed: lambda value: "stop" if value.stop else "continue as a learner",
+    m.Removed: lambda value: "stop" if value.stop else "continue as a learner",
     m.NominateHint: lambda value: "you should lead",
     m.PreVote: lambda value: f"would you promise {ballot(value.ballot)}?",
     m.PreVoteReply: _pre_vote_reply,
@@ -180,9 +180,9 @@ _DETAILS: dict[type, Callable[[Any], str]] = {
     m.Promise: lambda value: (
         f"{ballot(value.ballot)}, last {position(value.last)}, commit {value.commit}"
     ),
-    m.PrepareRefused: _rejection,
-    m.BallotRefused: _rejection,
-    m.TransferOrder: lambda value: f"{ballot(value.ballot)}: take over",
+    m.PrepareRejected: _rejection,
+    m.BallotRejected: _rejection,
+    m.TransferRequest: lambda value: f"{ballot(value.ballot)}: take over",
     m.Pull: lambda value: (
         f"{ballot(value.ballot)} after {position(value.after)}"
         f" up to {value.until_index}@{ballot(value.until_ballot)}"
@@ -197,7 +197,7 @@ _DETAILS: dict[type, Callable[[Any], str]] = {
     m.ReadIndexReply: _read_index_reply,
     m.OpenSession: lambda value: f"of {value.name} (attempt {value.copy})",
     m.Reply: lambda value: f"{value.number}",
-    m.NotTaken: lambda value: (
+    m.RequestNotAppended: lambda value: (
         f"{value.number if value.session else 'open'} (attempt {value.copy}): {value.reason}"
     ),
 }

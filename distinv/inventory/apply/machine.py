@@ -107,7 +107,7 @@ from distinv.wire.batch import (
     session_id,
     unique_session_id,
 )
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import are_known, encode_limits, with_shared_limits
 
 
@@ -332,7 +332,7 @@ class StateMachine:
 
     def _apply_settings(self, agreement: ClusterSettings, index: int) -> None:
         """Switch to a new protocol version and new limits. The version never decreases."""
-        if agreement.protocol > SPEAKS[1] or not are_known(agreement.limits):
+        if agreement.protocol > PROTOCOL_VERSIONS[1] or not are_known(agreement.limits):
             raise _upgrade_needed(index)
         if agreement.protocol < self.agreement.protocol or agreement == self.agreement:
             return

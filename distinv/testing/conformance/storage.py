@@ -17,7 +17,7 @@ from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry
 from distinv.errors import StorageError
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     PromiseRecord,
     Recovered,
     Storage,
@@ -112,10 +112,10 @@ class StorageSuite(Suite):
         highest = Ballot(2**63 - 1, 2**63 - 1)
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, PROMISE, PromiseRecord(highest), BOOTSTRAP])
-            storage.commit([BirthRecord(None, (1,))])
+            storage.commit([BootstrapRecord(None, (1,))])
         found = self._recover(tmp_path)
         assert found.promised == highest, f"recovered {found.promised}, expected promise {highest}"
-        assert found.birth == BirthRecord(None, (1,)), f"recovered outdated {found.birth}"
+        assert found.birth == BootstrapRecord(None, (1,)), f"recovered outdated {found.birth}"
 
     def test_what_was_committed_goes_on_after_every_restart(self, tmp_path: Path) -> None:
         """Reopening the storage never overwrites committed entries."""

@@ -24,7 +24,7 @@ from distinv.entry import (
 from distinv.errors import StorageError
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     EntryRecord,
     IdentityRecord,
     PromiseRecord,
@@ -38,7 +38,7 @@ IDENTITY = IdentityRecord(7, "shop «süd»")
 BALLOT = Ballot(3, 7)
 PROMISE = PromiseRecord(BALLOT)
 VOTERS = VoterSet("shop «süd»", 99, (Voter(7, "north"), Voter(8, "süd")))
-BOOTSTRAP = BirthRecord(VOTERS, (5, 6))
+BOOTSTRAP = BootstrapRecord(VOTERS, (5, 6))
 BLOCK_BYTES = 512
 COPY_TRIES = 100
 STEPS_BEFORE_KILL = 10
@@ -52,11 +52,11 @@ class Contents(NamedTuple):
     cluster_name: str | None
     promised: Ballot
     entries: tuple[Entry, ...]
-    birth: BirthRecord
+    birth: BootstrapRecord
     base: BaseRecord | None
 
 
-EMPTY = Contents(None, None, NO_BALLOT, (), BirthRecord(None, ()), None)
+EMPTY = Contents(None, None, NO_BALLOT, (), BootstrapRecord(None, ()), None)
 
 
 # --- logs and records -------------------------------------------------------------------------

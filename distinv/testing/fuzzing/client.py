@@ -21,16 +21,25 @@ from distinv.wire.frame import encode_unordered
 from distinv.wire.messages import (
     Answer,
     Beacon,
-    NotTaken,
     Pong,
     QueryFailed,
     Reply,
+    RequestNotAppended,
     Servers,
     SessionEnded,
     SessionOpened,
 )
 
-_TO_CLIENTS = (Reply, Answer, NotTaken, QueryFailed, SessionOpened, SessionEnded, Servers, Pong)
+_TO_CLIENTS = (
+    Reply,
+    Answer,
+    RequestNotAppended,
+    QueryFailed,
+    SessionOpened,
+    SessionEnded,
+    Servers,
+    Pong,
+)
 _LONG_PAUSE_US = 900_000
 """Long enough for the client to give up on a silent server."""
 _BODY_BYTES_MAX = 60_000

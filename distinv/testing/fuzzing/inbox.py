@@ -42,8 +42,6 @@ from distinv.wire.frame import (
 from distinv.wire.keyring import make_credential, seal_for
 from distinv.wire.messages import (
     AdminRequest,
-    Behind,
-    Dismissed,
     EndSession,
     HeartbeatAck,
     Join,
@@ -52,7 +50,9 @@ from distinv.wire.messages import (
     Ping,
     Query,
     QueryFailed,
+    Removed,
     Request,
+    SnapshotNeeded,
     SnapshotPart,
     SnapshotPull,
     StatusRequest,
@@ -232,8 +232,8 @@ _MESSAGE, _SEVERAL, _MULTICAST, _STREAM, _CHUNKS, _STALE = range(6)
 """Input kinds, selected by an insider input's first byte. The second byte selects the sender."""
 
 _CLIENT_MESSAGES = (OpenSession, Request, Query, StatusRequest, EndSession, Ping)
-_SNAPSHOT_MESSAGES = (Behind, SnapshotPull, SnapshotPart)
-_MEMBERSHIP_MESSAGES = (AdminRequest, Dismissed, Join, HeartbeatAck, QueryFailed)
+_SNAPSHOT_MESSAGES = (SnapshotNeeded, SnapshotPull, SnapshotPart)
+_MEMBERSHIP_MESSAGES = (AdminRequest, Removed, Join, HeartbeatAck, QueryFailed)
 _THEMES: tuple[tuple[type, ...], ...] = (
     *(KINDS, _CLIENT_MESSAGES, _SNAPSHOT_MESSAGES, _MEMBERSHIP_MESSAGES) * 6,
     *((kind,) for kind in KINDS),

@@ -15,7 +15,7 @@ from distinv.entry import NO_HASH, ORIGIN, Ballot, EntryKind, NodeId, VoterSet, 
 from distinv.errors import CorruptLog, StorageError
 from distinv.storage.api import (
     BaseRecord,
-    BirthRecord,
+    BootstrapRecord,
     EntryRecord,
     IdentityRecord,
     PromiseRecord,
@@ -81,7 +81,7 @@ def _written(*, compacted: bool) -> dict[str, bytes]:
         journal = Journal(Path(place), segment_bytes=_SEGMENT_BYTES)
         journal.recover()
         voters = VoterSet("shop", 7, ())
-        journal.commit([IdentityRecord(NodeId(5), "shop"), BirthRecord(voters, (1, 2))])
+        journal.commit([IdentityRecord(NodeId(5), "shop"), BootstrapRecord(voters, (1, 2))])
         journal.commit([PromiseRecord(Ballot(1, 5))])
         last, ballot = ORIGIN, Ballot(1, 5)
         for number in range(_COMMITS):

@@ -35,7 +35,7 @@ from distinv.wire.batch import (
     decode_batch,
     encode_batch,
 )
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import are_known
 
 FLUSH_EVERY = 500
@@ -164,7 +164,9 @@ def _is_batch_of_later_release(data: bytes) -> bool:
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False
     agreements = [each for each in batch if isinstance(each, ClusterSettings)]
-    if any(each.protocol > SPEAKS[1] or not are_known(each.limits) for each in agreements):
+    if any(
+        each.protocol > PROTOCOL_VERSIONS[1] or not are_known(each.limits) for each in agreements
+    ):
         return True
     commands = [each.command for each in batch if isinstance(each, SessionCommand)]
     return any(command and is_from_later_release(command) for command in commands)

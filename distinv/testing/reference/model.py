@@ -29,7 +29,7 @@ from distinv.testing.reference.operations import (
     settle,
     sums,
 )
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 
 Operation: TypeAlias = tuple[str, Row]
 """The name of a command, and its keyword arguments."""
@@ -68,7 +68,9 @@ class Result:
 class ReferenceModel:
     """Executes commands in order, and predicts the result of every command and query."""
 
-    def __init__(self, limits: Limits | None = None, *, protocol: int = SPEAKS[1]) -> None:
+    def __init__(
+        self, limits: Limits | None = None, *, protocol: int = PROTOCOL_VERSIONS[1]
+    ) -> None:
         self.state = State(limits or Limits(), protocol)
         self.changes: list[Row] = []
         """Everything that a watch reports, without the tokens."""

@@ -21,7 +21,7 @@ from distinv.inventory.protocol import outcomes
 from distinv.testing.reference.model import Result, all_pages, plain
 from distinv.testing.reference.operations import LevelKey
 from distinv.testing.simulator.model import HistoryPosition, LogModel
-from distinv.wire.frame import SPEAKS
+from distinv.wire.frame import PROTOCOL_VERSIONS
 
 VOTERS_MAX = 5
 
@@ -222,7 +222,7 @@ class History:
         All simulated servers run this release, so the only valid cause is a server whose version is
         still unknown.
         """
-        if call.protocol > SPEAKS[1]:
+        if call.protocol > PROTOCOL_VERSIONS[1]:
             return
         if call.protocol <= call.agreed:
             why = f"the cluster had agreed on protocol {call.agreed}"

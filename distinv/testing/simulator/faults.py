@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from distinv.entry import EntryKind
-from distinv.storage.api import BaseRecord, BirthRecord, EntryRecord, PromiseRecord, Record
+from distinv.storage.api import BaseRecord, BootstrapRecord, EntryRecord, PromiseRecord, Record
 
 if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
     from distinv.testing.simulator.servers import SimServer
@@ -192,7 +192,7 @@ class Trap(Fault):
             return self.writing == "promise" and record.ballot.node != server.node_id
         if isinstance(record, BaseRecord):
             return self.writing == "base"
-        return self.writing == "birth" and isinstance(record, BirthRecord)
+        return self.writing == "birth" and isinstance(record, BootstrapRecord)
 
     def trigger(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
         """Handle the trap being triggered, just before `server` crashes."""
