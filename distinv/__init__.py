@@ -2,7 +2,7 @@
 
 The main entry points are:
 
-- `Cluster`, which runs a server in this process.
+- `Cluster`, also named `Server`, which runs one server in this process.
 - `InventoryClient`, which discovers the servers and sends them commands and queries.
   `distinv.sync.InventoryClient` is its blocking version.
 - `InventoryStore`, which keeps an inventory in a local file, without servers.
@@ -17,7 +17,9 @@ from distinv._util.lazy import export_lazily
 if TYPE_CHECKING:
     from distinv import calls as calls
     from distinv._util.version import __version__ as __version__
+    from distinv.api.calls import CommandOptions as CommandOptions
     from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
+    from distinv.api.query_builders import ReadOptions as ReadOptions
     from distinv.api.store import InventoryStore as InventoryStore
     from distinv.client.client import InventoryClient as InventoryClient
     from distinv.client.live import LiveStock as LiveStock
@@ -105,5 +107,6 @@ if TYPE_CHECKING:
     from distinv.plugins.hookspecs import hookimpl as hookimpl
     from distinv.plugins.manager import Plugins as Plugins
     from distinv.runtime.cluster import Cluster as Cluster
+    from distinv.runtime.cluster import Server as Server
 else:
     export_lazily()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve, fields, frozen
 
+from distinv._util.deprecation import renamed_members
 from distinv._util.field_types import NUMBER_MAX
 from distinv.errors import ConfigError
 
@@ -16,6 +17,12 @@ MILLISECOND = 1_000
 SECOND = 1_000_000
 
 
+@renamed_members(
+    roll_call_us="identity_check_us",
+    order_us="admin_timeout_us",
+    watch_patience_us="watch_long_poll_us",
+    log_patience_us="log_readback_us",
+)
 @frozen(kw_only=True)
 class Timing:
     """Timeouts and intervals, in microseconds."""
@@ -60,7 +67,7 @@ class Timing:
     """Time for which a learner must keep up with the log before it can become a voter."""
     evict_after_us: int = 600 * SECOND
     """Time after which a silent voter is replaced. This is long enough for a machine to reboot."""
-    order_us: int = 2 * SECOND
+    admin_timeout_us: int = 2 * SECOND
     """Time that a leader spends on a request to add or remove a voter before it replies "not yet".
     It is shorter than `client_read_us`, after which the client would try another server.
     """
@@ -78,7 +85,7 @@ class Timing:
     """Time that uninitialized servers listen for an existing cluster before one of them proposes a
     new one.
     """
-    roll_call_us: int = 60 * MILLISECOND
+    identity_check_us: int = 60 * MILLISECOND
     """Duration of the identity check, in which a restarting server asks whether another process has
     its id. It allows three probes, each with time for one turn of the other process (`tick_us`). It
     is well below `suspect_floor_us`, so the check does not hold up an election.
@@ -122,11 +129,11 @@ class Timing:
     """Minimum interval between notifications to watchers. Each notification covers all changes
     since the previous one.
     """
-    watch_patience_us: int = 1 * SECOND
+    watch_long_poll_us: int = 1 * SECOND
     """Maximum time that a server holds a watch request before it replies that nothing has changed.
     It is well below `client_read_us`.
     """
-    log_patience_us: int = 1 * SECOND
+    log_readback_us: int = 1 * SECOND
     """Time that a server waits to read its own record back from the shared log. After that, it
     accepts no commands until the record arrives.
     """
@@ -252,6 +259,12 @@ class SharedLimits:
             object.__setattr__(self, field.name, int(min(value, NUMBER_MAX)))
 
 
+@renamed_members(
+    forfeit_entries="catch_up_max_entries",
+    snapshot_piece_bytes="snapshot_chunk_bytes",
+    snapshot_takers="snapshot_receivers",
+    births_refused="bootstrap_rejections_max",
+)
 @frozen(kw_only=True, cache_hash=True)
 class Limits(SharedLimits):
     """Size limits for queues, caches, pages and commands.
@@ -295,9 +308,9 @@ class Limits(SharedLimits):
     """
     log_cache_bytes: int = 16 << 20
     """Size of the in-memory cache of applied entries for servers that lag."""
-    snapshot_piece_bytes: int = 128 << 10
+    snapshot_chunk_bytes: int = 128 << 10
     """Size of a snapshot chunk, which the sender reads, encrypts and sends in one turn."""
-    snapshot_takers: int = 4
+    snapshot_receivers: int = 4
     """Maximum number of servers that receive a snapshot from one sender at a time. Others retry
     later.
     """
@@ -328,11 +341,11 @@ class Limits(SharedLimits):
     """Number of recently dissolved clusters that a server remembers and reports to their former
     members. The list must fit in one datagram.
     """
-    births_refused: int = 1_000
+    bootstrap_rejections_max: int = 1_000
     """Number of bootstrap proposals that an uninitialized server rejects before it ignores further
     ones.
     """
-    forfeit_entries: int = 10_000
+    catch_up_max_entries: int = 10_000
     """Maximum number of entries that a candidate fetches to catch up. If it lacks more, it lets the
     more up-to-date server lead, so that the cluster does not have to wait.
     """
@@ -504,5 +517,7 @@ def test() -> Config:
     Most timeouts are unchanged, because waiting is free under a simulated clock. Discovery is
     shorter, and so is the identity check, since turns take less time there.
     """
-    timing = evolve(Timing(), discovery_window_us=300 * MILLISECOND, roll_call_us=15 * MILLISECOND)
+    timing = evolve(
+        Timing(), discovery_window_us=300 * MILLISECOND, identity_check_us=15 * MILLISECOND
+    )
     return evolve(lan(), timing=timing)

@@ -110,7 +110,7 @@ async def step(
         await servers.add()
     while len(servers.running) > count:
         leader = await servers.leader()
-        await manager.dismiss_server(leader.name)
+        await manager.decommission_server(leader.name)
         await leader.wait_ended()
     voters = min(count, VOTERS_MAX)
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import sys
 from importlib import import_module
+from inspect import iscoroutinefunction, signature
 from types import ModuleType
 
+import anyio
 import pytest
+from attrs import evolve
 
 import distinv
-from distinv._util.deprecation import deprecated_aliases
+from distinv._util.deprecation import deprecated_aliases, renamed_members
 
 
 def test_old_calls_module_warns_and_names_its_replacement() -> None:
@@ -48,3 +51,43 @@ def test_deprecated_aliases_leave_lazy_names_working(module: ModuleType) -> None
     deprecated_aliases("shop", {"Article": "distinv.Item"})
     assert module.lazy == "LAZY"
     assert dir(module) == ["Article", "lazy"]
+
+
+# --- members of classes -------------------------------------------------------------------------
+
+
+def test_old_setting_name_is_accepted_as_argument_and_attribute() -> None:
+    message = r"Timing\.order_us is deprecated: use admin_timeout_us$"
+    with pytest.warns(DeprecationWarning, match=message) as caught:
+        timing = distinv.Timing(order_us=7)
+    assert timing == distinv.Timing(admin_timeout_us=7)
+    assert [warning.filename for warning in caught] == [__file__]
+    with pytest.warns(DeprecationWarning, match=message):
+        assert timing.order_us == 7
+
+
+def test_evolve_accepts_old_setting_name() -> None:
+    with pytest.warns(DeprecationWarning, match="use catch_up_max_entries"):
+        limits = evolve(distinv.Limits(page_rows=5), forfeit_entries=7)
+    assert limits == distinv.Limits(page_rows=5, catch_up_max_entries=7)
+
+
+@renamed_members(old_add="add", old_fetch="fetch")
+class Renamed:
+    def add(self, a: int, *, b: int) -> int:
+        return a + b
+
+    async def fetch(self, a: int) -> int:
+        return a
+
+
+def test_old_method_name_warns_and_calls_the_new_method() -> None:
+    with pytest.warns(DeprecationWarning, match=r"Renamed\.old_add is deprecated: use add$"):
+        assert Renamed().old_add(1, b=2) == 3
+    assert signature(Renamed.old_add) == signature(Renamed.add)
+
+
+def test_old_name_of_async_method_is_a_coroutine_function() -> None:
+    assert iscoroutinefunction(Renamed.old_fetch)
+    with pytest.warns(DeprecationWarning, match="use fetch"):
+        assert anyio.run(Renamed().old_fetch, 4) == 4

@@ -136,7 +136,7 @@ async def _observations(
 
     network = listener.config.network
     given = parse_addresses(servers_of(options) or (), network)
-    notices = {(each.kind, each.address): each for each in (*listener.notices, *client.noticed)}
+    notices = {(each.kind, each.address): each for each in (*listener.notices, *client.warnings)}
     return Observations(
         servers=listener.servers,
         notices=tuple(notices.values()),

@@ -76,7 +76,7 @@ async def _carry_out(options: argparse.Namespace, client: InventoryClient) -> st
         await client.promote_server(server)
         return f"{options.server} is now a voter"
     if options.action == "leave":
-        await client.dismiss_server(server, confirmed=options.yes)
+        await client.decommission_server(server, confirmed=options.yes)
         return f"{options.server} has left the cluster and is stopping"
     await client.remove_server(server, confirmed=options.yes)
     return f"{options.server} is no longer a voter"

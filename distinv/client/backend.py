@@ -231,7 +231,7 @@ class ClientBackend(Backend):
         if not watch.answered:
             return await self.query(watch.query())
         half_us = self.timeout_us // 2  # Leave time for the response to arrive before the deadline.
-        patience_us = min(self._timing.watch_patience_us, half_us)
+        patience_us = min(self._timing.watch_long_poll_us, half_us)
         while True:
             try:
                 deadline = self.deadline(None)

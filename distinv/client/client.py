@@ -14,6 +14,7 @@ import anyio.to_thread
 from attrs import evolve
 
 from distinv._util.clock import monotonic_us
+from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import random_id, randomness
 from distinv._util.eventloop import Detached, close_stack, task_check
 from distinv.api.methods import AsyncInventory
@@ -58,6 +59,7 @@ from distinv.wire.messages import KeyAnswer, StatusReply
 _NO_COMMIT = "The cluster did not commit a log entry in time."
 
 
+@renamed_members(noticed="warnings", dismiss_server="decommission_server")
 class InventoryClient(AsyncInventory):
     """Asynchronous client of a cluster.
 
@@ -294,9 +296,9 @@ class InventoryClient(AsyncInventory):
         return known_servers(session.servers, session.current_server, monotonic_us())
 
     @property
-    def noticed(self) -> tuple[Notice, ...]:
+    def warnings(self) -> tuple[Notice, ...]:
         """Recent warnings about servers with a different key, protocol version or cluster."""
-        return tuple(self._backend.opened().noticed)
+        return tuple(self._backend.opened().warnings)
 
     def counters(self) -> dict[str, int]:
         """Return counters since the client was opened, such as `command_retries` and datagrams."""
@@ -393,7 +395,7 @@ class InventoryClient(AsyncInventory):
         """
         await self._admin_request("remove", server, timeout, confirmed=confirmed)
 
-    async def dismiss_server(
+    async def decommission_server(
         self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
     ) -> None:
         """Remove a server from the voters, and tell it to stop.

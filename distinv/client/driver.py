@@ -61,7 +61,7 @@ class ClientDriver:
         """The error that ended the loop, or None."""
         self.left: DistinvError | None = None
         """Error describing the outcome of the most recently cancelled command."""
-        self.noticed: dict[Notice, None] = {}
+        self.warnings: dict[Notice, None] = {}
         """The most recent warnings, as an ordered set."""
         self._pid = os.getpid()
         self._transport = transport
@@ -218,15 +218,15 @@ class ClientDriver:
 
     def _note(self, notice: Notice) -> None:
         """Log a notice only once, since it recurs for as long as its cause persists."""
-        if notice in self.noticed:
+        if notice in self.warnings:
             return
         host, port = notice.address
         LOGGER.warning(
             "%s:%s: %s", host, port, notice.detail or notice.kind, extra={"notice": notice.kind}
         )
-        self.noticed[notice] = None
-        if len(self.noticed) > NOTICED_MAX:
-            del self.noticed[next(iter(self.noticed))]
+        self.warnings[notice] = None
+        if len(self.warnings) > NOTICED_MAX:
+            del self.warnings[next(iter(self.warnings))]
 
     def _deliver_completions(self) -> None:
         for completion in self.session.take_completions():

@@ -434,7 +434,7 @@ class Bootstrap:
         If so, the server must not accept a proposal either, because it may have to reject that
         proposal permanently later.
         """
-        return len(self._refused) >= self._limits.births_refused
+        return len(self._refused) >= self._limits.bootstrap_rejections_max
 
     def _abandon(self, accepted: VoterSet, now: int) -> list[BootstrapAction]:
         """Abandon and reject the accepted proposal, which can no longer win, so that another can be

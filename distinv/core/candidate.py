@@ -238,7 +238,7 @@ class Candidate:
     def _synchronize(self, source: NodeId, target: Position) -> None:
         node = self._node
         missing = target.index - node.log.last_index
-        if missing > node.limits.forfeit_entries and not node.campaigns.forfeited:
+        if missing > node.limits.catch_up_max_entries and not node.campaigns.forfeited:
             node.campaigns.forfeited = True
             node.send(source, NominateHint(node.election_adapter.label))
             self._give_up(f"{node.name_of(source)} is {missing} entries ahead and should lead")

@@ -103,7 +103,7 @@ class Changes:
         elif not self.is_leaving(server):
             self._unconfirmed.add(server)
         self._wishes[server] = request.votes
-        until = node.now + node.timing.order_us
+        until = node.now + node.timing.admin_timeout_us
         self.requests.append(
             _VoteRequest(
                 *(request.ticket, server, request.votes, request.stop, until),

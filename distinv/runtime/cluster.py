@@ -19,6 +19,7 @@ from typing import NoReturn
 import anyio
 import anyio.to_thread
 
+from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import randomness
 from distinv.config import SECOND, Config, lan, text_name
 from distinv.core.leader import Leader
@@ -36,7 +37,7 @@ from distinv.errors import (
 from distinv.multicast.api import MulticastFactory
 from distinv.plugins.manager import Plugins
 from distinv.runtime.driver import Driver
-from distinv.runtime.observers import Audience
+from distinv.runtime.observers import ObserverGroup
 from distinv.runtime.resources import Plan
 from distinv.runtime.startup import Opened, open_server
 from distinv.server.context import Settings
@@ -48,6 +49,7 @@ from distinv.transport.api import Address, TransportFactory
 from distinv.wire.messages import StatusReply
 
 
+@renamed_members(transfer="transfer_leadership")
 class Cluster:
     """One server of the cluster `name`, running in this process.
 
@@ -129,7 +131,7 @@ class Cluster:
             )
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
-        self._audience = Audience(registry.observers(), self._name, self._server_name)
+        self._audience = ObserverGroup(registry.observers(), self._name, self._server_name)
         self._plan = Plan(
             settings=Settings(
                 self._name, self._server_name, expect or 0, _label_of(election), preempt
@@ -291,7 +293,7 @@ class Cluster:
             "restores the vote."
         )
 
-    async def transfer(self, target: str | NodeId | None = None) -> bool:
+    async def transfer_leadership(self, target: str | NodeId | None = None) -> bool:
         """Transfer leadership to another voter.
 
         Args:
@@ -427,3 +429,7 @@ def _label_of(election: str | ElectionFactory) -> str:
     if isinstance(election, str):
         return election
     return str(getattr(election, "__qualname__", type(election).__qualname__))
+
+
+Server = Cluster
+"""Another name for `Cluster`, which is one server of a cluster."""

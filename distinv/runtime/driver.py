@@ -32,7 +32,7 @@ from distinv.errors import DistinvError, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import MEMORY
 from distinv.runtime.instrumentation import Measurements, counters_of, disk_space, tick_of
-from distinv.runtime.observers import LOGGER, Audience, Started, Stopped
+from distinv.runtime.observers import LOGGER, ObserverGroup, Started, Stopped
 from distinv.runtime.resources import Resources
 from distinv.runtime.snapshots import Snapshots, replace_store
 from distinv.runtime.storage_thread import CommitSignal, Committer, StorageInline, StorageThread
@@ -76,7 +76,7 @@ class Driver:
         transport: Transport,
         discovery: Discovery,
         storage: Storage,
-        audience: Audience,
+        audience: ObserverGroup,
         config: Config,
         snapshots: Snapshots,
         renew: Renew,
@@ -238,7 +238,7 @@ class Driver:
             return
         self.engine.on_log_event(SignOff(), monotonic_us())
         self.wake()
-        with anyio.move_on_after(timing.log_patience_us / SECOND):
+        with anyio.move_on_after(timing.log_readback_us / SECOND):
             while not (worker.signed_off or self.ended.is_set()):
                 await self.sleep(timing.link_ack_us)
             last = node.commit

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import frozen
 
+from distinv._util.deprecation import deprecated_aliases
 from distinv.core.events import LeaderChanged, Tell
 from distinv.errors import PluginError
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
@@ -114,7 +115,7 @@ class CommandAnswered:
     """Trace context sent by the client's tracer; usually empty."""
 
 
-class Audience:
+class ObserverGroup:
     """Delivers one server's events to the logger and to its observers."""
 
     attentive = False
@@ -163,7 +164,7 @@ class Audience:
 
 __all__ = [
     "LOGGER",
-    "Audience",
+    "ObserverGroup",
     "CommandAnswered",
     "LeaderChanged",
     "LeaderElected",
@@ -174,3 +175,6 @@ __all__ = [
     "Tell",
     "Tick",
 ]
+
+
+deprecated_aliases(__name__, {"Audience": "ObserverGroup"})

@@ -25,7 +25,7 @@ from distinv.multicast.api import MulticastFactory
 from distinv.runtime.applied import AppliedFile, Mark, read_mark
 from distinv.runtime.archive import finish, is_unfinished, put_back_us, remembered, set_aside
 from distinv.runtime.keyring_file import open_keyring
-from distinv.runtime.observers import Audience
+from distinv.runtime.observers import ObserverGroup
 from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.reconcile import hash_at, reconcile
 from distinv.runtime.recovery import check_not_interrupted
@@ -57,7 +57,7 @@ class Plan:
     discovery: DiscoveryFactory
     transport: TransportFactory
     storage: StorageFactory
-    audience: Audience
+    audience: ObserverGroup
     random: Random
     log: ChosenLog | None = None
 

@@ -59,8 +59,8 @@ class IdentityCheck:
             log=log,
         )
         self._targets = targets
-        self._interval_us = timing.roll_call_us // PROBES
-        self._ends_at = now + timing.roll_call_us
+        self._interval_us = timing.identity_check_us // PROBES
+        self._ends_at = now + timing.identity_check_us
         self._probe_at = now
 
     @property

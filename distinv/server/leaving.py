@@ -56,7 +56,7 @@ class Leaving:
         node = self._node
         if node.leader is None or (node.leader == self._asked_leader and now < self._retry_at):
             return None
-        self._asked_leader, self._retry_at = node.leader, now + self._timing.order_us
+        self._asked_leader, self._retry_at = node.leader, now + self._timing.admin_timeout_us
         self.asked = True
         if node.leader == node.self_id:
             return events.VoteChange(LEAVE_REQUEST_ID, node.self_id, False, stop=True)
@@ -72,7 +72,8 @@ class Leaving:
             return
         # A leader that does not know this server yet will learn of it from its beacon.
         if reason in RETRY_REASONS or reason == UNKNOWN:
-            # Retry at the next check, because leadership may change again within `order_us`.
+            # Retry at the next check, because leadership may change again within
+            # `admin_timeout_us`.
             self._asked_leader = None
         else:
             self.next_check_at, self.rejection = None, detail

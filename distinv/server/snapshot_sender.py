@@ -71,14 +71,14 @@ class SnapshotSender:
             return SnapshotPart(None, 0, b"")
         head = snapshot.head
         offset = min(pull.offset, head.size_bytes) if pull.digest == head.digest else 0
-        size = min(self._limits.snapshot_piece_bytes, head.size_bytes - offset)
+        size = min(self._limits.snapshot_chunk_bytes, head.size_bytes - offset)
         return SnapshotPart(head, offset, snapshot.read(offset, size))
 
     def _may_serve(self, receiver: NodeId, now: int) -> bool:
         # The receivers' clocks may run faster than ours.
         pace_us = self._timing.snapshot_pace_us // 2
         self._served_at = {each: at for each, at in self._served_at.items() if now - at < pace_us}
-        if receiver in self._served_at or len(self._served_at) >= self._limits.snapshot_takers:
+        if receiver in self._served_at or len(self._served_at) >= self._limits.snapshot_receivers:
             return False
         self._served_at[receiver] = now
         return True

@@ -51,7 +51,7 @@ class Watchers:
         """
         if len(self.waiting) >= self._max_watchers:
             return False
-        until = now + min(query.patience_us, self._timing.watch_patience_us)
+        until = now + min(query.patience_us, self._timing.watch_long_poll_us)
         self._until = min(self._until, until) if self.waiting else until
         self.waiting[client, query.number] = _Watcher(client, query, claims, until)
         self._has_changes = True

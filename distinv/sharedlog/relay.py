@@ -124,7 +124,7 @@ class Relay(Sequencer):
         )
         self._addresses_at = now
         self._log_throttle = Throttle(timing.alarm_us, limits.notices_max)
-        self._ticks = Throttle(timing.log_patience_us, limits.notices_max)
+        self._ticks = Throttle(timing.log_readback_us, limits.notices_max)
 
         self._queue: deque[LogCommand] = deque()
         self._reads: list[int] = []
@@ -358,7 +358,7 @@ class Relay(Sequencer):
     def _next_record(self) -> _Pending:
         self._number += 1
         self._announce_at = self.now + self.timing.beacon_us
-        timeout_us = self.timing.alarm_us if self._lost else self.timing.log_patience_us
+        timeout_us = self.timing.alarm_us if self._lost else self.timing.log_readback_us
         pending = _Pending(self._number, self.term, self.now + timeout_us, reads=tuple(self._reads))
         self._reads.clear()
         batch: list[LogCommand] = []

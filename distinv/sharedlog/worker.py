@@ -195,7 +195,7 @@ class LogWorker:
         latest = await self._retry(partial(snapshots.latest, self._log, self._relay.cluster_id))
         if latest is not None and latest != after:
             return events.SnapshotSaved(latest)
-        size = min(self._limits.snapshot_piece_bytes, VALUE_BYTES_MAX)
+        size = min(self._limits.snapshot_chunk_bytes, VALUE_BYTES_MAX)
         try:
             with closing(await self._host.copy_store()) as snapshot:
                 upload = snapshots.Upload(self._log, snapshot.head, snapshot.read, size)

@@ -13,6 +13,7 @@ import anyio
 import anyio.lowlevel
 from attrs import frozen
 
+from distinv._util.deprecation import renamed_members
 from distinv.api.backend import Backend, backend_of
 from distinv.api.binding import AsyncMethod, Method, described_as
 from distinv.api.calls import Call
@@ -191,6 +192,7 @@ def in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
     return derived
 
 
+@renamed_members(noticed="warnings", dismiss_server="decommission_server")
 class InventoryClient(Threaded[client.InventoryClient]):
     """Blocking client of a cluster.
 
@@ -253,7 +255,7 @@ class InventoryClient(Threaded[client.InventoryClient]):
     status = in_loop(client.InventoryClient.status)
     promote_server = in_loop(client.InventoryClient.promote_server)
     remove_server = in_loop(client.InventoryClient.remove_server)
-    dismiss_server = in_loop(client.InventoryClient.dismiss_server)
+    decommission_server = in_loop(client.InventoryClient.decommission_server)
     check_commits = in_loop(client.InventoryClient.check_commits)
     whoami = in_loop(client.InventoryClient.whoami)
     revoke_credentials = in_loop(client.InventoryClient.revoke_credentials)
@@ -271,10 +273,10 @@ class InventoryClient(Threaded[client.InventoryClient]):
         return connection.portal.call(lambda: connection.client.servers)
 
     @property
-    def noticed(self) -> tuple[Notice, ...]:
+    def warnings(self) -> tuple[Notice, ...]:
         """Recent warnings about servers with a different key, protocol version or cluster."""
         connection = self._backend.connection()
-        return connection.portal.call(lambda: connection.client.noticed)
+        return connection.portal.call(lambda: connection.client.warnings)
 
     def counters(self) -> dict[str, int]:
         """Return this process's counters for the client, such as `command_retries` and

@@ -44,7 +44,7 @@ from distinv.entry import NodeId
 from distinv.errors import Unavailable
 from distinv.testing.ports import ReservedPorts
 from distinv.testing.server_process import (
-    PATIENCE_S,
+    TIMEOUT_S,
     Place,
     ServerFailed,
     ServerProcess,
@@ -302,7 +302,7 @@ class ServerProcesses:
         server = self._server(len(self.servers) + 1, self._loopback())
         self.servers += (server,)
         server.launch()
-        await server.wait_ready(PATIENCE_S)
+        await server.wait_ready(TIMEOUT_S)
         return server
 
     async def start_on_log(self, url: str) -> None:
@@ -326,7 +326,7 @@ class ServerProcesses:
         for server in self.servers:
             server.faults.heal()
 
-    async def wait_ready(self, timeout: float = PATIENCE_S) -> None:
+    async def wait_ready(self, timeout: float = TIMEOUT_S) -> None:
         """Wait until every launched server knows a leader.
 
         Args:
@@ -349,7 +349,7 @@ class ServerProcesses:
             lambda: "not ready: " + ", ".join(server.describe() for server in unready()),
         )
 
-    async def leader(self, timeout: float = PATIENCE_S) -> ServerProcess:
+    async def leader(self, timeout: float = TIMEOUT_S) -> ServerProcess:
         """Wait for a leader and return it.
 
         Args:
@@ -373,7 +373,7 @@ class ServerProcesses:
         await wait_until(poll, timeout, "there is no leader")
         return found[-1]
 
-    async def statuses(self, timeout: float = PATIENCE_S) -> tuple[ServerStatus, ...]:
+    async def statuses(self, timeout: float = TIMEOUT_S) -> tuple[ServerStatus, ...]:
         """Return the status of every launched server, sorted by name.
 
         Args:
@@ -393,7 +393,7 @@ class ServerProcesses:
         await wait_until(poll, timeout, "some servers have not responded")
         return tuple(found[name] for name in sorted(found))
 
-    async def wait_converged(self, timeout: float = PATIENCE_S) -> tuple[ServerStatus, ...]:
+    async def wait_converged(self, timeout: float = TIMEOUT_S) -> tuple[ServerStatus, ...]:
         """Wait until all running servers have applied the same log index.
 
         Args:

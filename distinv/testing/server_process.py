@@ -13,13 +13,14 @@ from typing import Any
 import anyio
 from attrs import frozen
 
+from distinv._util.deprecation import deprecated_aliases
 from distinv.errors import DistinvError
 from distinv.testing.steering import FaultControl
 from distinv.transport.api import Address
 from distinv.transport.faulty import STEERING_VARIABLE
 
 _POLL_S = 0.02
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 """Default timeout. Even on a busy machine, startup, election and catch-up take only seconds."""
 _STOP_S = 5.0
 """Time that a server gets to transfer leadership and exit before it is killed."""
@@ -129,7 +130,7 @@ class ServerProcess:
                 start_new_session=True,  # Keep the terminal's Ctrl-C away from the server.
             )
 
-    async def start(self, timeout: float = PATIENCE_S) -> None:
+    async def start(self, timeout: float = TIMEOUT_S) -> None:
         """Start the server and wait until it knows a leader.
 
         Args:
@@ -141,7 +142,7 @@ class ServerProcess:
         self.launch()
         await self.wait_ready(timeout)
 
-    async def wait_ready(self, timeout: float = PATIENCE_S) -> None:
+    async def wait_ready(self, timeout: float = TIMEOUT_S) -> None:
         """Wait until the server knows a leader.
 
         Args:
@@ -186,7 +187,7 @@ class ServerProcess:
         if self._process is not None:
             self._process.send_signal(number)  # This is a no-op if the process has exited.
 
-    async def wait_ended(self, timeout: float = PATIENCE_S) -> int | None:
+    async def wait_ended(self, timeout: float = TIMEOUT_S) -> int | None:
         """Wait until the server exits on its own.
 
         Args:
@@ -275,3 +276,6 @@ async def wait_until(
             await anyio.sleep(_POLL_S)
     message = complaint if isinstance(complaint, str) else complaint()
     raise ServerFailed(f"{message} after {timeout:g} s")
+
+
+deprecated_aliases(__name__, {"PATIENCE_S": "TIMEOUT_S"})

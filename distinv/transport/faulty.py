@@ -38,6 +38,7 @@ import anyio
 import anyio.lowlevel
 from attrs import define, evolve, frozen
 
+from distinv._util.deprecation import deprecated_aliases
 from distinv.config import SECOND, FaultSettings, Limits
 from distinv.errors import ConfigError
 from distinv.transport.api import (
@@ -101,7 +102,7 @@ class Cuts:
         return bool(self._from) and (address in self._from or EVERYBODY in self._from)
 
 
-class SteeringFile:
+class FaultControlFile:
     """The current settings from a fault control file. A missing file counts as empty."""
 
     def __init__(self, path: str | os.PathLike[str], usual: FaultSettings) -> None:
@@ -245,7 +246,7 @@ class FaultyTransport:
         inner: Transport,
         settings: FaultSettings,
         cuts: Cuts,
-        steering: SteeringFile | None = None,
+        steering: FaultControlFile | None = None,
     ) -> None:
         self._inner = inner
         self._settings = settings
@@ -395,7 +396,7 @@ class FaultyFactory:
         settings = self.settings or context.network.faults
         check_faults(settings)
         path = self.steering or os.environ.get(STEERING_VARIABLE)
-        steering = SteeringFile(path, settings) if path else None
+        steering = FaultControlFile(path, settings) if path else None
         if steering is not None:
             settings = steering.settings
         return FaultyTransport(await self.inner(context), settings, self.cuts, steering)
@@ -436,3 +437,6 @@ def check_faults(settings: FaultSettings) -> None:
     longest = settings.delay_max_us
     if type(longest) is not int or longest < 1:
         raise ConfigError(f"delay_max_us must be a whole number of at least 1, not {longest!r}")
+
+
+deprecated_aliases(__name__, {"SteeringFile": "FaultControlFile"})

@@ -85,7 +85,7 @@ async def remove_server(call: Call, body: Removal) -> None:
 async def dismiss_server(call: Call, body: Removal) -> None:
     """Remove a server from the voters, and stop it."""
     await _check_credential(call)
-    await call.client.dismiss_server(body.server, confirmed=body.confirmed)
+    await call.client.decommission_server(body.server, confirmed=body.confirmed)
 
 
 @operation("GET", "/whoami")

@@ -388,8 +388,8 @@ def test_doctor_reports_a_protocol_version_mismatch() -> None:
     later = (PROTOCOL_VERSIONS[1] + 1, PROTOCOL_VERSIONS[1] + 2)
     (problem,) = extra_findings(servers=(seen_server(4, speaks=later),))
     assert problem.text == (
-        f"no protocol version in common with 10.0.0.9:4004: {mismatch(later, PROTOCOL_VERSIONS)}. Upgrade "
-        "the older side"
+        "no protocol version in common with 10.0.0.9:4004: "
+        f"{mismatch(later, PROTOCOL_VERSIONS)}. Upgrade the older side"
     )
     assert not problem.good
     (problem,) = extra_findings(notices=(Notice("version_mismatch", PLACE, "it speaks version 9"),))

@@ -46,7 +46,7 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
     "status": lambda client: client.status(),
     "promote_server": lambda client: client.promote_server("north"),
     "remove_server": lambda client: client.remove_server("north"),
-    "dismiss_server": lambda client: client.dismiss_server("north"),
+    "decommission_server": lambda client: client.decommission_server("north"),
     "transfer_leadership": lambda client: client.transfer_leadership(),
     "check_commits": lambda client: client.check_commits(),
     "whoami": lambda client: client.whoami(),
@@ -108,7 +108,7 @@ async def test_servers_and_warnings_can_be_read_from_any_thread() -> None:
         await inventory.put_item("a")
         (server,) = await anyio.to_thread.run_sync(lambda: inventory.servers)
         assert server.role == "leader"
-        assert await anyio.to_thread.run_sync(lambda: inventory.noticed) == ()
+        assert await anyio.to_thread.run_sync(lambda: inventory.warnings) == ()
 
 
 def test_later_loop_in_same_thread_is_rejected() -> None:

@@ -38,7 +38,7 @@ def _no_endless_loop(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_watch_waits_while_client_is_overloaded() -> None:
     """If the watch retried without yielding, no other call could ever complete."""
     shop = Shop()
-    shop.config = evolve(shop.config, timing=evolve(shop.config.timing, watch_patience_us=50_000))
+    shop.config = evolve(shop.config, timing=evolve(shop.config.timing, watch_long_poll_us=50_000))
     async with shop.server(), _small_client(shop) as inventory:
         await inventory.put_item("a")
         changes = inventory.watch()

@@ -219,7 +219,7 @@ def test_server_joining_an_existing_cluster_rejects_proposals() -> None:
 
 
 def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
-    machine = birth(1, limits=Limits(births_refused=2))
+    machine = birth(1, limits=Limits(bootstrap_rejections_max=2))
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     for cluster_id in (20, 30, 40):
         last = machine.on_offer(NodeId(3), proposal(cluster_id, 1, 2, 3), 0)
@@ -229,7 +229,9 @@ def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
 
 def test_server_with_a_full_rejection_list_accepts_nothing() -> None:
     """The server could not record the rejection if it had to abandon the proposal later."""
-    machine = birth(1, record=BootstrapRecord(None, (5, 6)), limits=Limits(births_refused=2))
+    machine = birth(
+        1, record=BootstrapRecord(None, (5, 6)), limits=Limits(bootstrap_rejections_max=2)
+    )
     assert machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0) == []
     assert machine.accepted is None
 
@@ -297,7 +299,7 @@ def test_stuck_bootstrap_warns_once_a_minute() -> None:
     founds.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     (text,) = warnings(founds, 3 * MINUTE)
     assert text.startswith("cannot bootstrap the cluster: no response from s2, s3 for 120 s")
-    full = birth(1, record=BootstrapRecord(None, (5, 6)), limits=Limits(births_refused=2))
+    full = birth(1, record=BootstrapRecord(None, (5, 6)), limits=Limits(bootstrap_rejections_max=2))
     (text,) = warnings(full, 3 * MINUTE)
     assert "remove its data directory" in text
 

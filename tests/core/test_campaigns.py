@@ -456,7 +456,7 @@ def test_campaign_fails_if_the_pulled_log_differs_from_the_promise() -> None:
 
 
 def test_candidate_far_behind_forfeits_to_the_server_that_is_ahead() -> None:
-    limits = Limits(forfeit_entries=10)
+    limits = Limits(catch_up_max_entries=10)
     cluster = CoreCluster(logs={1: BEHIND, 2: AHEAD, 3: BEHIND}, promised=PROMISED, limits=limits)
     cluster.isolate(3)
     campaign(cluster, 1)
@@ -466,7 +466,7 @@ def test_candidate_far_behind_forfeits_to_the_server_that_is_ahead() -> None:
 
 
 def test_candidate_forfeits_only_once_and_then_pulls() -> None:
-    limits = Limits(forfeit_entries=10)
+    limits = Limits(catch_up_max_entries=10)
     cluster = CoreCluster(logs={1: BEHIND, 2: AHEAD, 3: BEHIND}, promised=PROMISED, limits=limits)
     cluster.isolate(3)
     cluster.lose = lambda source, to, message: isinstance(message, (NominateHint, PreVote))

@@ -79,13 +79,15 @@ def test_server_with_an_empty_disk_cannot_use_its_old_vote() -> None:
     assert cluster[4].applied == leader.applied, "the learner must still receive the log"
 
 
-@pytest.mark.parametrize("forfeit_entries", [5, 10_000])
+@pytest.mark.parametrize("catch_up_max_entries", [5, 10_000])
 @pytest.mark.parametrize("missing", [1, 30])
-def test_nominee_with_a_stale_log_pulls_or_forfeits(missing: int, forfeit_entries: int) -> None:
+def test_nominee_with_a_stale_log_pulls_or_forfeits(
+    missing: int, catch_up_max_entries: int
+) -> None:
     """The nominee pulls a small gap, but forfeits to the more up-to-date server if the gap is
     large.
     """
-    cluster = CoreCluster(limits=Limits(forfeit_entries=forfeit_entries))
+    cluster = CoreCluster(limits=Limits(catch_up_max_entries=catch_up_max_entries))
     leader = cluster.elect(1)
     cluster.settle()
     cluster.isolate(3)
@@ -100,7 +102,7 @@ def test_nominee_with_a_stale_log_pulls_or_forfeits(missing: int, forfeit_entrie
     cluster[3].turn()
     assert cluster.run(5_000, lambda: cluster.leader is not None)
     assert cluster.leader is not None
-    forfeits = missing > forfeit_entries
+    forfeits = missing > catch_up_max_entries
     assert cluster.leader.id == (2 if forfeits else 3)
     assert bool(cluster.messages(NominateHint, 3, 2)) == forfeits
     assert bool(cluster.messages(Pull, 3)) == (not forfeits)

@@ -20,7 +20,7 @@ from documents import DOCS
 from distinv.cli.main import main
 from distinv.config import lan
 from distinv.testing.ports import free_port
-from distinv.testing.server_process import PATIENCE_S, wait_until
+from distinv.testing.server_process import TIMEOUT_S, wait_until
 
 PAGE = DOCS / "tutorial.md"
 _BLOCK = re.compile(
@@ -101,7 +101,7 @@ class Reader:
             request |= {"REQUEST_METHOD": "POST", "CONTENT_LENGTH": str(len(data))}
             request["wsgi.input"] = BytesIO(data)
         else:
-            anyio.run(wait_until, self.page_has_followed, PATIENCE_S, "the page is of before")
+            anyio.run(wait_until, self.page_has_followed, TIMEOUT_S, "the page is of before")
         setup_testing_defaults(request)
         return b"".join(self.program["shop"](request, lambda status, headers: None)).decode()
 

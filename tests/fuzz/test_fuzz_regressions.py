@@ -213,7 +213,7 @@ def test_rejected_bootstrap_offers_are_bounded() -> None:
             scenario.send(BootstrapReply(cluster, False, None), voter=voter)
         scenario.turn(500)
     assert scenario.node.birth is not None
-    assert len(scenario.node.birth._refused) <= scenario.net.config.limits.births_refused
+    assert len(scenario.node.birth._refused) <= scenario.net.config.limits.bootstrap_rejections_max
 
 
 def test_pending_read_index_requests_are_bounded() -> None:
@@ -243,7 +243,7 @@ def test_many_snapshot_pulls_in_one_datagram_get_one_chunk() -> None:
     scenario.turn()
     scenario.send(*[SnapshotPull(b"", 0, 0)] * 500)
     kept = endpoint_sizes(scenario.engine.endpoint)["link bytes"]
-    assert limits.snapshot_piece_bytes < kept < 2 * limits.snapshot_piece_bytes
+    assert limits.snapshot_chunk_bytes < kept < 2 * limits.snapshot_chunk_bytes
 
 
 def test_pulls_for_newer_snapshot_do_not_copy_the_store_each_time() -> None:

@@ -136,12 +136,12 @@ async def test_transfer_makes_the_named_server_leader(tmp_path: Path, multicast:
         leader = leader_of(servers)
         target = next(followers_of(servers))
         with pytest.raises(NoLeader):
-            await target.transfer()
+            await target.transfer_leadership()
         with pytest.raises(
             ConfigError, match="not another voter of this cluster; the other voters are: "
         ):
-            await leader.transfer("node-9")
-        assert await leader.transfer(target.server_name)
+            await leader.transfer_leadership("node-9")
+        assert await leader.transfer_leadership(target.server_name)
         await target.ready()
         assert target.is_leader
         assert not leader.is_leader
@@ -161,7 +161,7 @@ async def test_cluster_can_be_entered_only_once(tmp_path: Path) -> None:
         await server.__aenter__()
     assert server.leader is None
     with pytest.raises(NoLeader):
-        await server.transfer()
+        await server.transfer_leadership()
     with pytest.raises(StorageError, match="has been stopped"):
         await server.ready()
 
@@ -209,7 +209,7 @@ async def test_failing_disk_stops_only_its_own_server(
     async with running(
         shop.server(0), shop.server(1), shop.server(2, storage=open_disk)
     ) as servers:
-        await leader_of(servers).transfer("node-2") if not servers[2].is_leader else None
+        await leader_of(servers).transfer_leadership("node-2") if not servers[2].is_leader else None
         await servers[2].ready()
         disks[0].failing = True
         async with shop.client() as inventory:
@@ -400,7 +400,7 @@ async def test_cancellation_also_transfers_leadership(
                         for server in (first, second, third):
                             await server.ready()
                         if not third.is_leader:
-                            await leader_of([first, second]).transfer("node-2")
+                            await leader_of([first, second]).transfer_leadership("node-2")
                             await third.ready()
                     scope.cancel()
                     await third.serve()

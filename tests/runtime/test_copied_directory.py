@@ -33,7 +33,7 @@ def anyio_backend(virtual_time: object) -> object:
 
 def patient(config: Config) -> Config:
     """Make the identity check wait long enough for a reply, even on a slow machine."""
-    return with_timing(config, roll_call_us=int(DEADLINE_S * 1_000_000))
+    return with_timing(config, identity_check_us=int(DEADLINE_S * 1_000_000))
 
 
 def contents(directory: Path) -> dict[str, bytes]:

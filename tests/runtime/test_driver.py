@@ -20,7 +20,7 @@ from distinv.entry import NO_BALLOT, ORIGIN, SnapshotHead, VoterSet
 from distinv.errors import StorageError
 from distinv.plugins.observer import ObserverContext
 from distinv.runtime.driver import Driver, monotonic_us
-from distinv.runtime.observers import Audience
+from distinv.runtime.observers import ObserverGroup
 from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.dissolving import Dissolved
@@ -198,7 +198,7 @@ class Bench:
             transport=self.transport,
             discovery=StubDiscovery(),
             storage=self.storage,  # type: ignore[arg-type]
-            audience=Audience([("bench", self._observer)], "shop", "node"),
+            audience=ObserverGroup([("bench", self._observer)], "shop", "node"),
             config=config or quick(),
             snapshots=MemorySnapshots(Limits()),
             renew=self.renew,  # type: ignore[arg-type]

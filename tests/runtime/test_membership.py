@@ -35,7 +35,11 @@ def anyio_backend(virtual_time: object) -> object:
 
 def brisk(**limits: int) -> Config:
     config = with_timing(
-        quick(), autopilot_us=10_000, promote_after_us=30_000, compact_us=20_000, order_us=500_000
+        quick(),
+        autopilot_us=10_000,
+        promote_after_us=30_000,
+        compact_us=20_000,
+        admin_timeout_us=500_000,
     )
     return evolve(config, limits=evolve(config.limits, **limits))
 

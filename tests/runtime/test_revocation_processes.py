@@ -13,7 +13,7 @@ from distinv.credentials import make_claims
 from distinv.entry import EntryKind
 from distinv.storage.journal import Journal
 from distinv.testing.processes import ServerProcesses
-from distinv.testing.server_process import PATIENCE_S
+from distinv.testing.server_process import TIMEOUT_S
 from distinv.wire.batch import (
     OpenCommand,
     Revocation,
@@ -76,9 +76,9 @@ async def test_no_command_of_a_client_is_logged_after_its_revocation(tmp_path: P
 
     async with (
         ServerProcesses(3, key=key, directory=tmp_path) as servers,
-        servers.client("boss", timeout=PATIENCE_S) as boss,
+        servers.client("boss", timeout=TIMEOUT_S) as boss,
         InventoryClient(
-            servers.cluster, key=credential, config=servers.config, timeout=PATIENCE_S
+            servers.cluster, key=credential, config=servers.config, timeout=TIMEOUT_S
         ) as till,
     ):
         await boss.put_item("MUG")

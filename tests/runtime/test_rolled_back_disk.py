@@ -28,7 +28,7 @@ async def test_rolled_back_follower_rejoins_as_a_new_server(
             await shop.put_item("MUG")
             old = server.node_id
             if server.is_leader:
-                await server.transfer()
+                await server.transfer_leadership()
         shutil.copytree(directory, night)
         async with running(kit.server(2)) as (server,):
             seq = (await shop.receive({"MUG": 5})).seq

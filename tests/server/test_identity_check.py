@@ -22,7 +22,7 @@ from distinv.wire.keyring import make_credential, seal_for
 from distinv.wire.messages import IdentityProbe
 
 SETTINGS = config.lan()
-WINDOW_US = SETTINGS.timing.roll_call_us
+WINDOW_US = SETTINGS.timing.identity_check_us
 VOTER, STRANGER = NodeId(1), NodeId(0x5712A)
 KEY = bytes(32)
 
@@ -194,7 +194,7 @@ def test_different_servers_can_check_identity_concurrently(network: VirtualNetwo
 
 
 def test_zero_window_disables_identity_check() -> None:
-    settings = evolve(SETTINGS, timing=evolve(SETTINGS.timing, roll_call_us=0))
+    settings = evolve(SETTINGS, timing=evolve(SETTINGS.timing, identity_check_us=0))
     check = CheckingProcess(VirtualNetwork(config=settings, now=5), 1, boot=1).check
     assert check.over(5)
     check.on_deadline(5)

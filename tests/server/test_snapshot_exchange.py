@@ -12,7 +12,7 @@ from distinv.server.snapshot_sender import SnapshotSender
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 TIMING = config.test().timing
-LIMITS = evolve(config.test().limits, snapshot_piece_bytes=100, snapshot_takers=2)
+LIMITS = evolve(config.test().limits, snapshot_chunk_bytes=100, snapshot_receivers=2)
 ANNE, BERT, CARL = NodeId(1), NodeId(2), NodeId(3)
 ANY = SnapshotPull(b"", 0, 5)
 """Request from a server that has five entries and no partial snapshot."""
@@ -36,7 +36,7 @@ class Copy:
     def read(self, offset: int, size: int) -> bytes:
         assert not self.closed
         assert 0 <= offset <= self.head.size_bytes
-        assert 0 <= size <= LIMITS.snapshot_piece_bytes
+        assert 0 <= size <= LIMITS.snapshot_chunk_bytes
         whole = bytes(range(self.head.size_bytes))
         return whole[offset : offset + size]
 

@@ -18,7 +18,7 @@ from distinv.wire.messages import Query
 
 ANN, BEN = NodeId(1), NodeId(2)
 TIMING, LIMITS = config.Timing(), config.Limits()
-PACE, PATIENCE = TIMING.watch_pace_us, TIMING.watch_patience_us
+PACE, PATIENCE = TIMING.watch_pace_us, TIMING.watch_long_poll_us
 
 
 def store(commands: int = 0) -> StateMachine:

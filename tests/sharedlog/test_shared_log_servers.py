@@ -126,7 +126,7 @@ def client_at(cluster, number, **settings):
 def short_log():
     usual = quick()
     limits = evolve(
-        usual.limits, log_keep_entries=5, log_growth_percent=0, snapshot_piece_bytes=20_000
+        usual.limits, log_keep_entries=5, log_growth_percent=0, snapshot_chunk_bytes=20_000
     )
     return evolve(usual, limits=limits)
 
@@ -449,7 +449,7 @@ async def test_voter_and_leader_requests_are_rejected_on_a_shared_log():
         with pytest.raises(InvalidRequest, match="no voters or leader"):
             await client.remove_server("server-1")
         with pytest.raises(ConfigError, match="shared log has no leader"):
-            await cluster.servers[0].cluster.transfer()
+            await cluster.servers[0].cluster.transfer_leadership()
 
 
 async def test_key_rotation_works_on_a_shared_log():

@@ -29,7 +29,7 @@ def tight() -> Config:
         servers_max=8,
         pending_commands=256,
         pending_reads=256,
-        births_refused=8,
+        bootstrap_rejections_max=8,
         notices_max=32,
         keys_max=500,
         session_results_bytes=20_000,
@@ -41,9 +41,9 @@ def tight() -> Config:
         levels_cached=1_000,
         locations_max=100,
         log_keep_entries=8,
-        snapshot_piece_bytes=16 << 10,
+        snapshot_chunk_bytes=16 << 10,
         snapshot_bytes_max=1 << 20,
-        snapshot_takers=2,
+        snapshot_receivers=2,
     )
     timing = evolve(base.timing, compact_us=200_000, snapshot_rest_us=2_000_000)
     return evolve(base, limits=limits, timing=timing)

@@ -253,7 +253,7 @@ class SimClient(Process):
             now,
             now + timing.client_deadline_us,
             linearizable=not watch.answered,
-            patience_us=timing.watch_patience_us if watch.answered else 0,
+            patience_us=timing.watch_long_poll_us if watch.answered else 0,
         )
 
     def _cancel(self, incarnation: int, call: int) -> None:

@@ -70,10 +70,10 @@ FAST_TIMING = {
     "discovery_window_us": 100_000,
     "autopilot_us": 40_000,
     "promote_after_us": 150_000,
-    "order_us": 400_000,
+    "admin_timeout_us": 400_000,
     "compact_us": 30_000,
     "snapshot_pace_us": 500,
-    "roll_call_us": 30_000,
+    "identity_check_us": 30_000,
 }
 """Shortened timers, so that a short run covers events that normally take seconds or minutes."""
 
@@ -173,9 +173,9 @@ class Simulation:
         self.plan = plan
         settings = config.test()
         timing = evolve(settings.timing, **FAST_TIMING, evict_after_us=plan.evict_us)
-        limits = evolve(settings.limits, log_keep_entries=plan.keep, snapshot_piece_bytes=8_000)
+        limits = evolve(settings.limits, log_keep_entries=plan.keep, snapshot_chunk_bytes=8_000)
         if plan.shared_log:
-            limits = evolve(limits, snapshot_piece_bytes=40_000, log_growth_percent=0)
+            limits = evolve(limits, snapshot_chunk_bytes=40_000, log_growth_percent=0)
         if plan.tight:
             limits = evolve(limits, **TIGHT)
         settings = evolve(settings, timing=timing, limits=limits)

@@ -134,7 +134,7 @@ class Members:
         with anyio.move_on_after(_TIMEOUT_S):
             while server.running:
                 try:
-                    await self._processes.watcher.dismiss_server(node, confirmed=True)
+                    await self._processes.watcher.decommission_server(node, confirmed=True)
                     return
                 except DistinvError as error:
                     last = str(error)
