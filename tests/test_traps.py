@@ -2,7 +2,7 @@
 
 Collected from papers, from the source of other systems, and from what their users report. A test is
 named `file::test`, a scene of tests/transcripts `scene.txt`, and a bug that the simulator must
-notice when it is planted `plant name` (docs/simulator.md).
+notice when it is planted `plant name` (docs/verification.md).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "a returning bully deposes a healthy leader": (
         "core/test_pitfalls.py::test_returning_bully_does_not_depose_a_healthy_leader",
-        "core/test_hand_over.py::test_successor_is_not_told_to_campaign_until_it_has_caught_up",
+        "core/test_leadership_transfer.py::test_successor_is_not_told_to_campaign_until_it_has_caught_up",
         "transfer.txt",
     ),
     "the nominee's log is stale": (
@@ -110,7 +110,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     "a server returns with an empty disk under its old id": (
         "core/test_pitfalls_voters.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
         "runtime/test_cluster_pitfalls.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
-        "core/test_birth.py::test_server_is_not_identified_until_its_id_is_durable",
+        "core/test_bootstrap.py::test_server_is_not_identified_until_its_id_is_durable",
     ),
     "answers remembered on the leader only, at receipt, outside snapshots, or expired by a local "
     "clock": (
@@ -140,54 +140,54 @@ TRAPS: dict[str, tuple[str, ...]] = {
     "a joining voter stops the cluster": (
         "core/test_pitfalls_voters.py::test_joining_server_does_not_stall_the_cluster",
         "core/test_invariants.py::test_5_learners_do_not_count",
-        "core/test_changes.py::test_lagging_learner_is_not_promoted",
+        "core/test_reconfiguration.py::test_lagging_learner_is_not_promoted",
         "one-becomes-three.txt",
     ),
     "a removed server disrupts": (
-        "core/test_changes.py::test_removed_server_does_not_disrupt_the_cluster",
-        "core/test_changes.py::test_removed_server_is_not_promoted_by_a_later_leader",
+        "core/test_reconfiguration.py::test_removed_server_does_not_disrupt_the_cluster",
+        "core/test_reconfiguration.py::test_removed_server_is_not_promoted_by_a_later_leader",
     ),
     "a change of voters races a change of leader": (
-        "core/test_changes.py::test_voter_swap_racing_a_leader_change_converges",
-        "core/test_changes.py::test_sole_voter_crashes_before_its_voter_change_is_durable",
-        "core/test_changes.py::test_at_most_one_voter_change_is_uncommitted_at_a_time",
+        "core/test_reconfiguration.py::test_voter_swap_racing_a_leader_change_converges",
+        "core/test_reconfiguration.py::test_sole_voter_crashes_before_its_voter_change_is_durable",
+        "core/test_reconfiguration.py::test_at_most_one_voter_change_is_uncommitted_at_a_time",
         "plant old-set-forgotten",
         "swap-across-leaders.txt",
     ),
     "who leaves is needed by those who do not know that it has left": (
-        "core/test_changes.py::test_shrunk_cluster_survives_losing_removed_servers_and_leader",
-        "core/test_changes.py::test_failover_succeeds_with_a_voter_unaware_of_its_promotion",
+        "core/test_reconfiguration.py::test_shrunk_cluster_survives_losing_removed_servers_and_leader",
+        "core/test_reconfiguration.py::test_failover_succeeds_with_a_voter_unaware_of_its_promotion",
         "plant dismissed-too-early",
         "plant learner-promises-nothing",
     ),
     "one wrong clock makes everything expire": (
         "core/test_clocks.py::test_majority_of_differing_clocks_outvotes_the_local_clock",
         "core/test_clocks.py::test_silent_voter_is_no_reason_to_trust_the_local_clock",
-        "core/test_hand_over.py::test_leader_with_an_outvoted_clock_transfers_leadership",
+        "core/test_leadership_transfer.py::test_leader_with_an_outvoted_clock_transfers_leadership",
         "plant clock-believed",
     ),
     "eviction shrinks the cluster away": (
-        "core/test_changes.py::test_eviction_does_not_shrink_the_voter_set_below_three",
-        "core/test_changes.py::test_leader_that_receives_nothing_does_not_change_the_voters",
+        "core/test_reconfiguration.py::test_eviction_does_not_shrink_the_voter_set_below_three",
+        "core/test_reconfiguration.py::test_leader_that_receives_nothing_does_not_change_the_voters",
         "plant silent-keeps-its-seat",
     ),
     "the only one who can win waits for those who cannot": (
-        "core/test_turns.py::test_servers_whose_promises_are_lost_campaign_at_most_once",
-        "core/test_turns.py::test_servers_whose_pulls_fail_campaign_at_most_once",
+        "core/test_campaign_order.py::test_servers_whose_promises_are_lost_campaign_at_most_once",
+        "core/test_campaign_order.py::test_servers_whose_pulls_fail_campaign_at_most_once",
     ),
     "a server that runs an earlier release than the cluster applies another history": (
-        "core/test_gate.py::test_new_entry_kind_waits_until_every_voter_supports_it",
-        "core/test_gate.py::test_follower_stops_at_an_entry_of_a_newer_release",
+        "core/test_version_gate.py::test_new_entry_kind_waits_until_every_voter_supports_it",
+        "core/test_version_gate.py::test_follower_stops_at_an_entry_of_a_newer_release",
         "inventory/test_session_commands.py::"
         "test_committed_command_from_a_later_release_stops_the_server",
         "server/test_client_handler.py::test_command_unsupported_by_one_server_is_rejected",
     ),
     "fresh servers outvote an old one and roll its data back": (
-        "core/test_birth.py::test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster",
+        "core/test_bootstrap.py::test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster",
     ),
     "failed discovery makes every server its own cluster": (
-        "core/test_birth.py::test_bootstrap_waits_for_the_expected_servers",
-        "core/test_birth.py::test_clusters_bootstrapped_without_expect_share_no_acceptor",
+        "core/test_bootstrap.py::test_bootstrap_waits_for_the_expected_servers",
+        "core/test_bootstrap.py::test_clusters_bootstrapped_without_expect_share_no_acceptor",
         "server/test_engine_pitfalls.py::test_same_named_clusters_log_an_error_and_do_not_merge",
     ),
     "election finished, but the winner is already gone; no leader and nobody electing": (

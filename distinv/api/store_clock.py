@@ -34,7 +34,7 @@ class StoreClock:
     def now(self, last_us: int) -> int:
         """Return the timestamp for the next entry, given the timestamp of the previous one."""
         wall_us, passed_us = self._read()
-        self._log_time.saw(last_us, passed_us)
+        self._log_time.observe(last_us, passed_us)
         return max(last_us, wall_us, self._log_time.at(passed_us))
 
 

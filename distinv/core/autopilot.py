@@ -18,7 +18,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
-from distinv.core.birth import odd_voters
+from distinv.core.bootstrap import odd_voters
 from distinv.entry import NodeId
 
 
@@ -53,22 +53,24 @@ def best_voters(
     promotable = [each for each in members if not each.votes and not each.leaving and each.ready]
     gone = [each for each in members if each.votes and each.gone and not each.leaving]
     leaving = sum(each.votes and each.leaving for each in members)
-    eligible = [each.node for each in (*_by_seat(staying, leader), *_by_seat(promotable, leader))]
+    eligible = [
+        each.node for each in (*_by_priority(staying, leader), *_by_priority(promotable, leader))
+    ]
     count = odd_voters(len(eligible), voters_max)
     # When the set shrinks, a healthy learner is preferred to a silent voter.
     if count < len(present):
-        eligible = [each.node for each in _by_seat([*staying, *promotable], leader)]
+        eligible = [each.node for each in _by_priority([*staying, *promotable], leader)]
     minimum = min(voters_min, len(present) - leaving)
     if count < minimum and gone:
         # Never shrink below the minimum automatically: absent voters keep their votes instead.
-        eligible += [each.node for each in _by_seat(gone, leader)]
+        eligible += [each.node for each in _by_priority(gone, leader)]
         count = odd_voters(min(len(eligible), len(present)), voters_max)
     if not eligible:
         return present
     return tuple(sorted(eligible[:count]))
 
 
-def _by_seat(members: Sequence[Member], leader: NodeId) -> list[Member]:
+def _by_priority(members: Sequence[Member], leader: NodeId) -> list[Member]:
     """Sort by priority for a vote: the leader, healthy servers, lagging servers, silent servers.
 
     Lagging is not treated like silence, because on slow disks every server lags. Ties go to current

@@ -58,7 +58,7 @@ class Candidate:
         self, node: Replica, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
     ) -> None:
         self._node = node
-        self.reads = node.questions
+        self.reads = node.read_index_requests
         self._ordered_by = ordered_by
         self._stage = Stage.PRE_VOTE
         self._give_up_at = node.now + node.timing.campaign_us
@@ -136,8 +136,8 @@ class Candidate:
         self._give_up_at = node.now + node.dead_disk_us
         self._retry_at = node.now + node.timing.retry_us
         node.raise_promise(self.ballot)  # Invariant 1: durable before `Prepare` is sent.
-        self._prepare_write_id = node.promise_ticket
-        node.tell(f"preparing term {self.ballot.term}", "debug")
+        self._prepare_write_id = node.promise_write_id
+        node.log_message(f"preparing term {self.ballot.term}", "debug")
         self._asked = list(node.other_voters())
         for peer in self._asked:
             node.hold(Send(peer, self._prepare_message()))
@@ -168,7 +168,7 @@ class Candidate:
         if (
             self._stage is Stage.PREPARE
             and node.self_id not in self._promises
-            and node.durability.durable_ticket >= self._prepare_write_id
+            and node.durability.durable_write_id >= self._prepare_write_id
         ):
             self._promises[node.self_id] = self._own_promise()
             self._give_up_at = node.now + node.campaign_us
@@ -243,7 +243,9 @@ class Candidate:
             node.send(source, NominateHint(node.election_adapter.label))
             self._give_up(f"{node.name_of(source)} is {missing} entries ahead and should lead")
             return
-        node.tell(f"pulling entries up to {target.index} from {node.name_of(source)}", "debug")
+        node.log_message(
+            f"pulling entries up to {target.index} from {node.name_of(source)}", "debug"
+        )
         self._stage = Stage.SYNCHRONIZE
         self._heartbeat_at = node.now + node.timing.heartbeat_us
         self._target = target
@@ -313,7 +315,9 @@ class Candidate:
             or entries[-1].ballot > target.ballot
             or not has_readable_voters(entries)
         ):
-            node.tell("dropped pulled entries: their hashes do not continue this log", "error")
+            node.log_message(
+                "dropped pulled entries: their hashes do not continue this log", "error"
+            )
             return
         node.adopt(entries)
         self._try_after = entries[-1].index
@@ -343,11 +347,11 @@ class Candidate:
         pause_us = node.random.randrange(backoff)
         if self._stage is not Stage.PRE_VOTE:
             node.campaigns.quiet_until = node.now + pause_us
-        node.tell(f"election abandoned: {reason}")
+        node.log_message(f"election abandoned: {reason}")
         node.become_follower(None, node.leader_ballot, pause_us)
 
-    def read(self, ticket: int) -> None:
-        self._node.emit(ReadFailed((ticket,), "no_leader"))
+    def read(self, request_id: int) -> None:
+        self._node.emit(ReadFailed((request_id,), "no_leader"))
 
     def deadline(self) -> int | None:
         times = [self._give_up_at, self._retry_at]

@@ -36,14 +36,14 @@ class WallClock:
     out.
     """
 
-    __slots__ = ("_jumped_at", "_known", "_skew_us", "_slept_us", "offset_us", "shown_us")
+    __slots__ = ("_jumped_at", "_known", "_skew_us", "_slept_us", "offset_us", "raw_us")
 
     def __init__(self, skew_us: int) -> None:
         """A change of more than `skew_us` is treated as a jump."""
         self._skew_us = skew_us
         self.offset_us = 0
         """The accepted offset."""
-        self.shown_us = 0
+        self.raw_us = 0
         """The machine's actual offset, which differs from `offset_us` while a jump is not accepted
         yet.
         """
@@ -63,7 +63,7 @@ class WallClock:
         stops during a suspension, so the resulting change of the offset is not a jump.
         """
         slept, self._slept_us = slept_us - self._slept_us, slept_us
-        before, self.shown_us = self.shown_us + slept, offset_us
+        before, self.raw_us = self.raw_us + slept, offset_us
         self.offset_us += slept
         if not self._known or not self._differ(offset_us, self.offset_us):
             self.offset_us, self._jumped_at, self._known = offset_us, None, True
@@ -109,7 +109,7 @@ class LogTime:
         self.latest_us = 0
         """The highest log time seen so far. Observing an earlier time has no effect."""
 
-    def saw(self, time_us: int, now: int) -> None:
+    def observe(self, time_us: int, now: int) -> None:
         """Record the timestamp of a log entry, or the timestamp that a leader would assign now."""
         self.latest_us = max(self.latest_us, time_us)
         if time_us > self.at(now):

@@ -25,9 +25,9 @@ def on_installed(node: Replica, event: Installed) -> None:
             f"snapshot index {position.index} is not above the commit index {node.commit}"
         )
     node.record(base)
-    node.snapshot_ticket = node.durability.open_ticket
+    node.snapshot_write_id = node.durability.next_write_id
     if event.has_client_data:
-        node.touch()
+        node.mark_used()
     if node.log.holds(position):
         node.log.compact(base)
     else:
@@ -41,11 +41,11 @@ def on_installed(node: Replica, event: Installed) -> None:
         node.become_follower(None, node.leader_ballot)
     node.durability.installed(position.index)
     node.commit = node.applied = position.index
-    node.commit_told = position.index
-    node.tell(f"continuing from a snapshot at entry {position.index}")
+    node.commit_emitted = position.index
+    node.log_message(f"continuing from a snapshot at entry {position.index}")
     if isinstance(node.role, Candidate):
         # The candidate's pull requests and the log position in its promise are now obsolete.
         node.become_follower(None, node.leader_ballot)
     node.on_voters_changed()
-    if node.birth is not None:
+    if node.bootstrap is not None:
         finish_bootstrap(node, base.voters.cluster_id)

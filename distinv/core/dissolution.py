@@ -13,20 +13,20 @@ committed.
 from __future__ import annotations
 
 from distinv.core import joining
-from distinv.core.events import ClusterGone, OtherClusterMet
+from distinv.core.events import ClusterGone, OtherClusterFound
 from distinv.core.leader import Leader
 from distinv.core.replica import Replica
 from distinv.core.sequencer import Sequencer
 from distinv.entry import EntryKind, Successor, decode_successor
 
 
-def on_other_cluster(node: Replica, event: OtherClusterMet) -> None:
+def on_other_cluster(node: Replica, event: OtherClusterFound) -> None:
     """Dissolve this cluster if it should yield to another live cluster with the same name."""
     role = node.role
     if not isinstance(role, Leader) or not _should_yield(node, event):
         return
     if role.gate.may_append(EntryKind.DISSOLVED):
-        node.tell(
+        node.log_message(
             "dissolving this cluster, which holds no client data, in favor of cluster "
             f"{event.cluster_id:016x} (server {event.server_name})",
             "warning",
@@ -34,7 +34,7 @@ def on_other_cluster(node: Replica, event: OtherClusterMet) -> None:
         role.append_dissolved(Successor(event.cluster_id, event.server_name))
 
 
-def may_give_way(node: Sequencer) -> bool:
+def may_dissolve(node: Sequencer) -> bool:
     """Return whether this server leads an idle cluster that holds no client commands."""
     role = node.role
     return (
@@ -43,19 +43,19 @@ def may_give_way(node: Sequencer) -> bool:
         and not node.has_client_data
         and node.log.dissolved is None
         and not role.queued
-        and not role.handing_over
+        and not role.transferring
         and node.commit == node.log.last_index
     )
 
 
-def _should_yield(node: Replica, event: OtherClusterMet) -> bool:
+def _should_yield(node: Replica, event: OtherClusterFound) -> bool:
     current = node.membership.current()
     assert current is not None, "the leader has no voter set"
     own, other = current.cluster_id, event.cluster_id
-    return may_give_way(node) and other not in (0, own) and (event.has_client_data or other < own)
+    return may_dissolve(node) and other not in (0, own) and (event.has_client_data or other < own)
 
 
-def gives_way_to(node: Sequencer) -> Successor | None:
+def successor_cluster(node: Sequencer) -> Successor | None:
     """Return the cluster that replaces this dissolved cluster, or None while this server is still
     needed.
     """
@@ -68,5 +68,5 @@ def gives_way_to(node: Sequencer) -> Successor | None:
 
 
 def on_dissolved(node: Replica, event: ClusterGone) -> None:
-    if node.birth is not None:
-        joining.run_bootstrap_actions(node, node.birth.on_dissolved(event.cluster_id, node.now))
+    if node.bootstrap is not None:
+        joining.run_bootstrap_actions(node, node.bootstrap.on_dissolved(event.cluster_id, node.now))

@@ -22,7 +22,7 @@ speed.
 
 @define
 class _Pending:
-    ticket: int
+    write_id: int
     last_index: int
 
 
@@ -34,8 +34,8 @@ class Durability:
         speed.
         """
         self.durable_index = durable_index
-        self.open_ticket = 1
-        self.durable_ticket = 0
+        self.next_write_id = 1
+        self.durable_write_id = 0
         self.records: list[Record] = []
         """Records for this turn's write."""
         self._pending: deque[_Pending] = deque()
@@ -58,10 +58,10 @@ class Durability:
         """Hold `effect` until all records so far are durable. If they already are, return it
         instead.
         """
-        ticket = self.open_ticket if self.records else self.open_ticket - 1
-        if ticket <= self.durable_ticket:
+        write_id = self.next_write_id if self.records else self.next_write_id - 1
+        if write_id <= self.durable_write_id:
             return effect
-        self._held.append((ticket, effect))
+        self._held.append((write_id, effect))
         return None
 
     def drop_held(self) -> None:
@@ -89,27 +89,27 @@ class Durability:
         """Return this turn's write, or None if there is nothing to write."""
         if not self.records:
             return None
-        write = Write(self.open_ticket, tuple(self.records))
+        write = Write(self.next_write_id, tuple(self.records))
         if not self._pending:
             self._busy_since = now
-        self._pending.append(_Pending(self.open_ticket, last_index))
+        self._pending.append(_Pending(self.next_write_id, last_index))
         self.records.clear()
-        self.open_ticket += 1
+        self.next_write_id += 1
         return write
 
-    def persisted(self, ticket: int, now: int) -> list[Effect]:
-        """Mark the writes up to `ticket` as durable, and return the effects that were held for
+    def persisted(self, write_id: int, now: int) -> list[Effect]:
+        """Mark the writes up to `write_id` as durable, and return the effects that were held for
         them.
         """
         duration_us = now - self._busy_since
-        if self._pending and self._pending[0].ticket <= ticket and duration_us < self._hung_us:
+        if self._pending and self._pending[0].write_id <= write_id and duration_us < self._hung_us:
             self._durations.append(duration_us)
-        while self._pending and self._pending[0].ticket <= ticket:
+        while self._pending and self._pending[0].write_id <= write_id:
             self.durable_index = self._pending.popleft().last_index
         self._busy_since = now  # The disk starts on the next write only now.
-        self.durable_ticket = max(self.durable_ticket, ticket)
+        self.durable_write_id = max(self.durable_write_id, write_id)
         released: list[Effect] = []
-        while self._held and self._held[0][0] <= ticket:
+        while self._held and self._held[0][0] <= write_id:
             released.append(self._held.popleft()[1])
         return released
 

@@ -42,7 +42,7 @@ class BeaconSeen(_Value, frozen=True):
     """Address that the beacon came from."""
 
 
-class ProtocolHeard(_Value, frozen=True):
+class ProtocolReported(_Value, frozen=True):
     """A process reported its newest supported protocol version, in a beacon or a handshake."""
 
     source: NodeId
@@ -55,7 +55,7 @@ class ProtocolHeard(_Value, frozen=True):
     """
 
 
-class OtherClusterMet(_Value, frozen=True):
+class OtherClusterFound(_Value, frozen=True):
     """Another cluster with this name has a leader and has just responded to a probe."""
 
     cluster_id: int
@@ -71,9 +71,9 @@ class ClusterGone(_Value, frozen=True):
 
 
 class Persisted(_Value, frozen=True):
-    """Every write up to and including `ticket` is durable."""
+    """Every write up to and including `write_id` is durable."""
 
-    ticket: int
+    write_id: int
 
 
 class EntryApplied(_Value, frozen=True):
@@ -119,7 +119,7 @@ class Read(_Value, frozen=True):
     `ReadFailed`.
     """
 
-    ticket: int
+    request_id: int
 
 
 class LinkLost(_Value, frozen=True):
@@ -137,17 +137,17 @@ class PeerRefused(_Value, frozen=True):
 class TransferLeadership(_Value, frozen=True):
     """Transfer leadership to `target`, or to the best follower if `target` is None.
 
-    If `ticket` is not 0, `RequestAnswered` reports the outcome once the transfer has ended.
+    If `request_id` is not 0, `AdminResult` reports the outcome once the transfer has ended.
     """
 
     target: NodeId | None
-    ticket: int = 0
+    request_id: int = 0
 
 
 class VoteChange(_Value, frozen=True):
-    """Add `server` to the voter set, or remove it. The response is `RequestAnswered`."""
+    """Add `server` to the voter set, or remove it. The response is `AdminResult`."""
 
-    ticket: int
+    request_id: int
     server: NodeId
     votes: bool
     stop: bool = False
@@ -171,8 +171,8 @@ class LogEvent(_Value, frozen=True):
 Event: TypeAlias = (
     Received
     | BeaconSeen
-    | ProtocolHeard
-    | OtherClusterMet
+    | ProtocolReported
+    | OtherClusterFound
     | ClusterGone
     | Persisted
     | EntryApplied
@@ -227,9 +227,9 @@ class FetchSnapshot(_Value, frozen=True):
 
 
 class Write(_Value, frozen=True):
-    """Write these records atomically and durably, then step `Persisted(ticket)`."""
+    """Write these records atomically and durably, then step `Persisted(write_id)`."""
 
-    ticket: int
+    write_id: int
     records: tuple[Record, ...]
 
 
@@ -242,14 +242,14 @@ class Committed(_Value, frozen=True):
 class ReadReady(_Value, frozen=True):
     """These reads may be served once the store has applied `index`."""
 
-    tickets: tuple[int, ...]
+    request_ids: tuple[int, ...]
     index: int
 
 
 class ReadFailed(_Value, frozen=True):
     """These reads cannot be served here. The reason is "no_leader", "not_leader" or "no_quorum"."""
 
-    tickets: tuple[int, ...]
+    request_ids: tuple[int, ...]
     reason: str
 
 
@@ -270,7 +270,7 @@ class DropSubmissions(_Value, frozen=True):
     """
 
 
-class RequestAnswered(_Value, frozen=True):
+class AdminResult(_Value, frozen=True):
     """Outcome of an admin request.
 
     If `done`, a majority of the voters knows that the change is committed. Otherwise `detail` gives
@@ -278,7 +278,7 @@ class RequestAnswered(_Value, frozen=True):
     progress), "overloaded", "unknown_server", or a human-readable explanation.
     """
 
-    ticket: int
+    request_id: int
     done: bool
     detail: str
 
@@ -316,13 +316,13 @@ class MembersChanged(_Value, frozen=True):
     """The voters, the learners or their reachability may have changed."""
 
 
-class Born(_Value, frozen=True):
+class Bootstrapped(_Value, frozen=True):
     """The cluster has been bootstrapped with this id, which every datagram carries from now on."""
 
     cluster_id: int
 
 
-class Tell(_Value, frozen=True):
+class LogMessage(_Value, frozen=True):
     """A message for the server's log, such as a change of leader or the reason for an election."""
 
     level: str
@@ -347,12 +347,12 @@ Effect: TypeAlias = (
     | ReadFailed
     | NotAppended
     | DropSubmissions
-    | RequestAnswered
+    | AdminResult
     | Probe
     | LeaderChanged
     | MembersChanged
-    | Born
-    | Tell
+    | Bootstrapped
+    | LogMessage
     | LogRequest
 )
 

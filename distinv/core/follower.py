@@ -36,7 +36,7 @@ class Follower:
     def __init__(self, node: Replica, grace_us: int = 0) -> None:
         self._node = node
         timing = node.timing
-        self.reads = node.questions
+        self.reads = node.read_index_requests
         self.verified = 0
         """Index up to which the local log is known to match this leader's log in this ballot
         (invariant 6). It restarts at 0 for each new leader, because a new `Follower` is created.
@@ -50,7 +50,7 @@ class Follower:
         if node.leader is None:
             self._schedule_campaign(grace_us)
         self._probe_at = 0
-        self._promise_pending = node.promise_ticket > node.durability.durable_ticket
+        self._promise_pending = node.promise_write_id > node.durability.durable_write_id
         """Whether a promise to a candidate is still waiting to become durable, and so has not been
         sent.
         """
@@ -144,7 +144,7 @@ class Follower:
             or not follows(previous, entries)
             or not has_readable_voters(entries)
         ):
-            node.tell(
+            node.log_message(
                 "dropped entries from the leader: their hashes do not continue this log", "error"
             )
             return
@@ -189,7 +189,7 @@ class Follower:
         if leader_commit > self.leader_commit:
             self.leader_commit = leader_commit
         node = self._node
-        if self.leader_commit > node.commit or node.commit > node.commit_told:
+        if self.leader_commit > node.commit or node.commit > node.commit_emitted:
             node.advance_commit(min(self.leader_commit, self._acknowledged()))
 
     def _acknowledge(self) -> None:
@@ -218,7 +218,7 @@ class Follower:
         then.
         """
         node = self._node
-        if self._promise_pending and node.promise_ticket <= node.durability.durable_ticket:
+        if self._promise_pending and node.promise_write_id <= node.durability.durable_write_id:
             self._promise_pending = False
             until = node.now + node.timing.campaign_us
             node.campaigns.quiet_until = max(node.campaigns.quiet_until, until)
@@ -233,15 +233,15 @@ class Follower:
 
     # --- reads --------------------------------------------------------------------------------
 
-    def read(self, ticket: int) -> None:
+    def read(self, request_id: int) -> None:
         node = self._node
         if not node.hears_leader():
-            node.emit(ReadFailed((ticket,), "no_leader"))
+            node.emit(ReadFailed((request_id,), "no_leader"))
         elif node.stalled:
             # The entries that the read must wait for may never become durable here.
-            node.emit(ReadFailed((ticket,), "not_leader"))
+            node.emit(ReadFailed((request_id,), "not_leader"))
         else:
-            self.reads.add(ticket, node.now)
+            self.reads.add(request_id, node.now)
 
     def _request_read_index(self) -> None:
         node = self._node
@@ -304,7 +304,7 @@ class Follower:
 
     def on_time(self) -> None:
         node = self._node
-        if node.birth is not None:
+        if node.bootstrap is not None:
             return
         if node.leader is not None:
             self._watch_leader()
@@ -339,7 +339,9 @@ class Follower:
         node = self._node
         reason = "its process is gone" if node.detector.refused_at is not None else "it is silent"
         silent_ms = (node.now - heard) // 1_000
-        node.tell(f"suspecting leader {node.name_of(leader)}: {reason} ({silent_ms} ms)", "warning")
+        node.log_message(
+            f"suspecting leader {node.name_of(leader)}: {reason} ({silent_ms} ms)", "warning"
+        )
         node.become_follower(None, node.leader_ballot)
         if self._votes():
             node.election_adapter.on_suspect(leader, node.now)

@@ -1,13 +1,13 @@
 """Becoming a member of a cluster, by bootstrapping it or by asking to join it.
 
-`birth.py` decides which servers bootstrap a cluster together. This module carries out those
+`bootstrap.py` decides which servers bootstrap a cluster together. This module carries out those
 decisions, each only after the records that it depends on are durable.
 """
 
 from __future__ import annotations
 
-from distinv.core.birth import BootstrapAction, LogMessage, Persist, SendOffer, SendResponse
-from distinv.core.events import BeaconSeen, Born, Send
+from distinv.core.bootstrap import BootstrapAction, LogMessage, Persist, SendOffer, SendResponse
+from distinv.core.events import BeaconSeen, Bootstrapped, Send
 from distinv.core.follower import Follower
 from distinv.core.replica import Replica
 from distinv.entry import (
@@ -31,12 +31,12 @@ def on_beacon(node: Replica, event: BeaconSeen) -> None:
     if beacon.newest_protocol >= LIMITS_REPORTED_SINCE and beacon.limits != encode_limits(
         node.limits
     ):
-        if node.birth is not None:
-            node.birth.wait(node.now)
+        if node.bootstrap is not None:
+            node.bootstrap.wait(node.now)
         return
-    if node.birth is not None:
+    if node.bootstrap is not None:
         run_bootstrap_actions(
-            node, node.birth.on_beacon(event.source, beacon, node.now, event.address)
+            node, node.bootstrap.on_beacon(event.source, beacon, node.now, event.address)
         )
     leads = beacon.cluster_id != 0 and beacon.leader == event.source
     if leads and (node.wants_log() or beacon.ballot > node.leader_ballot):
@@ -47,11 +47,11 @@ def run_bootstrap_actions(node: Replica, actions: list[BootstrapAction]) -> None
     for action in actions:
         if isinstance(action, Persist):
             node.record(action.record)
-            node.bootstrap_write_id = node.durability.open_ticket
+            node.bootstrap_write_id = node.durability.next_write_id
         elif isinstance(action, (SendResponse, SendOffer)):
             node.hold(Send(action.to, action.message))
         elif isinstance(action, LogMessage):
-            node.tell(action.text, action.level)
+            node.log_message(action.text, action.level)
         else:
             start_cluster(node, action.proposal)
 
@@ -61,7 +61,7 @@ def start_cluster(node: Replica, proposal: VoterSet) -> None:
     every server.
     """
     names = ", ".join(voter.name for voter in proposal.voters)
-    node.tell(f"bootstrapped cluster {proposal.cluster_name!r} with voters {names}")
+    node.log_message(f"bootstrapped cluster {proposal.cluster_name!r} with voters {names}")
     node.append(make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, encode_voters(proposal)))
     finish_bootstrap(node, proposal.cluster_id)
     node.commit = 1
@@ -71,14 +71,14 @@ def start_cluster(node: Replica, proposal: VoterSet) -> None:
 
 
 def finish_bootstrap(node: Replica, cluster_id: int) -> None:
-    node.birth = None
+    node.bootstrap = None
     node.record(BootstrapRecord(None, ()))
-    node.emit(Born(cluster_id))
+    node.emit(Bootstrapped(cluster_id))
 
 
 def on_bootstrap_offer(node: Replica, source: NodeId, message: BootstrapOffer) -> None:
-    if node.birth is not None:
-        run_bootstrap_actions(node, node.birth.on_offer(source, message.proposal, node.now))
+    if node.bootstrap is not None:
+        run_bootstrap_actions(node, node.bootstrap.on_offer(source, message.proposal, node.now))
         return
     # The sender has not noticed that this server already belongs to a cluster. A member accepts no
     # other proposal, but must make the log that proves its membership durable before responding.
@@ -89,5 +89,5 @@ def on_bootstrap_offer(node: Replica, source: NodeId, message: BootstrapOffer) -
 
 
 def on_bootstrap_response(node: Replica, source: NodeId, message: BootstrapReply) -> None:
-    if node.birth is not None:
-        run_bootstrap_actions(node, node.birth.on_response(source, message, node.now))
+    if node.bootstrap is not None:
+        run_bootstrap_actions(node, node.bootstrap.on_response(source, message, node.now))

@@ -14,7 +14,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from distinv._util.throttle import Throttle
-from distinv.core.changes import Changes
 from distinv.core.events import (
     LeaderChanged,
     MembersChanged,
@@ -24,12 +23,13 @@ from distinv.core.events import (
     ReadReady,
     SendEntries,
 )
-from distinv.core.gate import VersionGate
-from distinv.core.hand_over import LeadershipTransfer
+from distinv.core.leadership_transfer import LeadershipTransfer
 from distinv.core.progress import FollowerProgress, LeaderDiskMonitor, Mode
 from distinv.core.quorum import is_quorum, quorum_value
 from distinv.core.reads import ReadRounds
+from distinv.core.reconfiguration import Reconfiguration
 from distinv.core.replica import Replica
+from distinv.core.version_gate import VersionGate
 from distinv.entry import (
     TERM_JUMP_MAX,
     Ballot,
@@ -87,15 +87,15 @@ class Leader:
         timer, which reads postpone by sending their own heartbeats.
         """
         self._queue: list[LogCommand] = []
-        self.hand_over = LeadershipTransfer(node, self)
+        self.transfer = LeadershipTransfer(node, self)
         self._missing: tuple[NodeId, ...] = ()
         self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
-        self._questions: dict[int, tuple[NodeId, int]] = {}
+        self._follower_reads: dict[int, tuple[NodeId, int]] = {}
         """Sender and number of each follower's pending `ReadIndex` request, by its id in the read
         queue.
         """
         self._next_follower_read_id = -1
-        self.changes = Changes(node, self)
+        self.changes = Reconfiguration(node, self)
         self.gate = VersionGate(node, self)
         self._disk = LeaderDiskMonitor(node)
         self._since = node.now
@@ -116,7 +116,7 @@ class Leader:
 
     def tick(self, due_us: int) -> None:
         """Append an empty batch, so that everything due by log time `due_us` expires."""
-        if self.handing_over:
+        if self.transferring:
             return  # The successor must be able to catch up completely.
         if self.serving and not self._queue and self.gate.may_append(EntryKind.COMMANDS):
             time_us = self._stamp()
@@ -128,7 +128,7 @@ class Leader:
         client data.
         """
         log = self._node.log
-        if self._node.commit == log.last_index and not self.handing_over and log.dissolved is None:
+        if self._node.commit == log.last_index and not self.transferring and log.dissolved is None:
             self._append(EntryKind.NOOP, b"", log.last_time_us)
 
     def take_queue(self) -> tuple[LogCommand, ...]:
@@ -171,9 +171,11 @@ class Leader:
         differing = node.clocks.differing(sets)
         if differing and self._clock_alarms.allows("", node.now):
             names = ", ".join(node.name_of(each) for each in differing)
-            node.tell(f"this server's clock differs too much from the clock of {names}", "error")
-        if differing and node.clocks.outvoted(sets) and not self.handing_over:
-            self.hand_over.begin_for_better_clock()
+            node.log_message(
+                f"this server's clock differs too much from the clock of {names}", "error"
+            )
+        if differing and node.clocks.outvoted(sets) and not self.transferring:
+            self.transfer.begin_for_better_clock()
         return self.time_us
 
     @property
@@ -238,7 +240,9 @@ class Leader:
         if progress is None or ack.ballot != self.ballot:
             return
         if ack.verified > node.log.last_index:
-            node.tell(f"{node.name_of(source)} acknowledged entries that were never sent", "error")
+            node.log_message(
+                f"{node.name_of(source)} acknowledged entries that were never sent", "error"
+            )
             return
         progress.last_heard, progress.in_ballot = node.now, True
         if source in self._missing:
@@ -263,8 +267,8 @@ class Leader:
             self._on_append_ack(source, progress, ack)
         else:
             self._on_heartbeat_ack(source, progress, ack)
-        if self.hand_over.target is not None:
-            self.hand_over.advance()
+        if self.transfer.target is not None:
+            self.transfer.advance()
 
     def on_late_promise(self, source: NodeId, ballot: Ballot) -> None:
         """Record a promise that arrived after the quorum was reached."""
@@ -398,7 +402,7 @@ class Leader:
             self._peers[source] = FollowerProgress(
                 Mode.PROBE, node.now, node.now, name=message.server_name
             )
-            node.tell(f"server {message.server_name} joined as a learner")
+            node.log_message(f"server {message.server_name} joined as a learner")
             self.gate.refresh()
             node.emit(MembersChanged())
             node.send(source, self._heartbeat())
@@ -427,44 +431,44 @@ class Leader:
         if not self.serving and node.applied >= self._noop_index:
             self.serving = node.serving = True
             self.leavers_known_at = node.now + 2 * node.timing.heartbeat_us
-            node.tell(f"serving clients in term {self.ballot.term}")
+            node.log_message(f"serving clients in term {self.ballot.term}")
             node.emit(LeaderChanged(node.self_id, self.ballot, True))
 
     # --- reads --------------------------------------------------------------------------------
 
-    def read(self, ticket: int) -> None:
+    def read(self, request_id: int) -> None:
         node = self._node
         if not self.serving:
-            node.emit(ReadFailed((ticket,), "no_leader"))
+            node.emit(ReadFailed((request_id,), "no_leader"))
             return
-        self.reads.add(ticket, node.commit)
+        self.reads.add(request_id, node.commit)
 
     def _confirm_reads(self) -> None:
         node = self._node
         rounds = {peer: each.round for peer, each in self._peers.items()}
         confirmed = self.reads.confirm(node.sets, rounds, node.self_id)
         if confirmed is not None:
-            tickets, index = confirmed
-            own = tuple(ticket for ticket in tickets if ticket >= 0)
+            request_ids, index = confirmed
+            own = tuple(request_id for request_id in request_ids if request_id >= 0)
             if own:
                 node.emit(ReadReady(own, index))
-            for ticket in tickets:
-                if ticket < 0:
-                    source, number = self._questions.pop(ticket)
+            for request_id in request_ids:
+                if request_id < 0:
+                    source, number = self._follower_reads.pop(request_id)
                     node.send(source, ReadIndexReply(number, self.ballot, index))
 
     def _on_read_index(self, source: NodeId, message: ReadIndex) -> None:
         node = self._node
-        if not self.serving or len(self._questions) >= node.limits.pending_reads:
+        if not self.serving or len(self._follower_reads) >= node.limits.pending_reads:
             node.send(source, ReadIndexReply(message.number, self.ballot, -1))
             return
         # Followers' `ReadIndex` requests share the queue with local reads, using negative ids.
-        ticket, self._next_follower_read_id = (
+        request_id, self._next_follower_read_id = (
             self._next_follower_read_id,
             self._next_follower_read_id - 1,
         )
-        self._questions[ticket] = (source, message.number)
-        self.reads.add(ticket, node.commit)
+        self._follower_reads[request_id] = (source, message.number)
+        self.reads.add(request_id, node.commit)
 
     # --- heartbeat, quorum, time --------------------------------------------------------------
 
@@ -512,7 +516,7 @@ class Leader:
     def _hears_quorum(self) -> bool:
         node = self._node
         heard = [peer for peer in self._peers if self.reaches(peer)]
-        successor = self.hand_over.successor
+        successor = self.transfer.successor
         if successor is not None and successor not in heard:
             # The successor responds to no leader until its own promise is durable.
             timeout_us = node.with_writes_us(node.timing.quorum_us, 2)
@@ -525,7 +529,7 @@ class Leader:
         read = self.reads.deadline(self._node.timing.read_round_us)
         if read is not None and read < at:
             at = read
-        until = self.hand_over.until
+        until = self.transfer.until
         return at if until is None else min(at, until)
 
     def discount_pause(self, late_us: int) -> None:
@@ -539,17 +543,17 @@ class Leader:
         if check_due:
             self._next_check_at = node.now + node.timing.heartbeat_us
         if not self._hears_quorum():
-            node.tell("lost contact with a quorum; stepping down", "warning")
+            node.log_message("lost contact with a quorum; stepping down", "warning")
             node.become_follower(None, self.ballot)
             return
         if self._disk.is_too_slow({peer: each.verified for peer, each in self._peers.items()}):
-            node.tell("a disk write is taking too long; stepping down", "error")
+            node.log_message("a disk write is taking too long; stepping down", "error")
             node.become_follower(None, self.ballot, node.timing.suspect_ceiling_us)
             return
         if check_due and node.clocks.trusted(node.sets):
             # If the clock is distrusted later, log time continues from here and not from the last
             # entry.
-            node.log_time.saw(node.clock_us, node.now)
+            node.log_time.observe(node.clock_us, node.now)
         if node.now >= self._heartbeat_at:
             self._send_heartbeats()
         if check_due:
@@ -558,9 +562,9 @@ class Leader:
             self._drop_silent_learners()
             self.gate.refresh()
             self._check_reachability()
-            self.hand_over.maybe_preempt()
+            self.transfer.maybe_preempt()
         self.changes.on_time()
-        self.hand_over.on_time()
+        self.transfer.on_time()
 
     def _drop_silent_learners(self) -> None:
         node = self._node
@@ -631,14 +635,16 @@ class Leader:
         """
         node = self._node
         if message.leader not in (0, node.self_id):
-            node.tell(f"{node.name_of(NodeId(message.leader))} is the leader of a later term")
+            node.log_message(
+                f"{node.name_of(NodeId(message.leader))} is the leader of a later term"
+            )
             node.become_follower(None, self.ballot)
             return
         recently = (
             node.last_reprepare is not None
             and node.now - node.last_reprepare < node.timing.suspect_floor_us
         )
-        if recently or self.hand_over.ordered or source not in self._peers:
+        if recently or self.transfer.ordered or source not in self._peers:
             return
         self._peers[source].rejects_ballot = True
         if self._may_defer_reprepare():
@@ -666,12 +672,12 @@ class Leader:
         )
 
     @property
-    def handing_over(self) -> bool:
-        return self.hand_over.target is not None
+    def transferring(self) -> bool:
+        return self.transfer.target is not None
 
     def transfer_to(self, target: NodeId | None) -> None:
         """Stop accepting commands, let `target` catch up, and tell it to take over."""
-        self.hand_over.begin(target)
+        self.transfer.begin(target)
 
     # --- introspection ------------------------------------------------------------------------
 
@@ -704,7 +710,7 @@ class Leader:
             assert progress.verified <= node.log.last_index, (
                 f"{peer:x} verified an index beyond the end of the log"
             )
-        target = self.hand_over.target
+        target = self.transfer.target
         assert target is None or target in self._peers, "the transfer target is not a follower"
         if self.serving:
             assert node.commit >= self._noop_index, "serving before the no-op is committed"

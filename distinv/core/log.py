@@ -91,18 +91,18 @@ class Log:
             self.voters_at(voters_index),
         )
 
-    def dispensable_now(self, limits: Limits) -> bool:
+    def should_compact(self, limits: Limits) -> bool:
         """Return whether compaction is worthwhile, because the excess is a quarter of the retention
         limit in entries or bytes.
         """
-        index = self.dispensable(limits.log_keep_entries, limits.log_keep_bytes)
+        index = self.compactable_index(limits.log_keep_entries, limits.log_keep_bytes)
         count = index - self.base.index
         if count > limits.log_keep_entries // 4:
             return True
         # The size of the first entry is no longer known, so it is left out.
         return count > 0 and self._bytes[count - 1] - self._bytes[0] >= limits.log_keep_bytes // 4
 
-    def dispensable(self, entries: int, max_bytes: int) -> int:
+    def compactable_index(self, entries: int, max_bytes: int) -> int:
         """Return the highest index that may be compacted while keeping the last `entries` entries
         or `max_bytes` bytes, whichever is less.
         """

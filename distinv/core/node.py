@@ -18,6 +18,7 @@ from typing import Any
 from distinv.core import compaction, dissolution, joining, votes
 from distinv.core.candidate import Candidate
 from distinv.core.events import (
+    AdminResult,
     AppendNoop,
     BeaconSeen,
     ClusterGone,
@@ -30,14 +31,13 @@ from distinv.core.events import (
     LeaderChanged,
     LinkLost,
     NotAppended,
-    OtherClusterMet,
+    OtherClusterFound,
     PeerRefused,
     Persisted,
-    ProtocolHeard,
+    ProtocolReported,
     Read,
     ReadFailed,
     Received,
-    RequestAnswered,
     Send,
     SendEntries,
     ServerState,
@@ -96,7 +96,7 @@ class Node(Replica):
     def step(self, event: Event, now: int) -> list[Effect]:
         if now > self.now:
             self.now = now
-        if type(event) not in _ROUTINE or self.birth is not None:
+        if type(event) not in _ROUTINE or self.bootstrap is not None:
             self._deadline_known = False
         _EVENTS[type(event)](self, event)
         if self.election_adapter.was_called:
@@ -122,8 +122,8 @@ class Node(Replica):
         return due is not None and due <= now
 
     def _earliest(self) -> int | None:
-        if self.birth is not None:
-            return self.birth.deadline()
+        if self.bootstrap is not None:
+            return self.bootstrap.deadline()
         due, election = self.role.deadline(), self.election_adapter.deadline()
         if due is None or election is None:
             return election if due is None else due
@@ -133,7 +133,7 @@ class Node(Replica):
         """Return the deadline without the election plugin's, whose timers do not show whether this
         process is running late.
         """
-        return self.role.deadline() if self.birth is None else self.birth.deadline()
+        return self.role.deadline() if self.bootstrap is None else self.bootstrap.deadline()
 
     # --- role transitions -------------------------------------------------------------------------
 
@@ -155,7 +155,7 @@ class Node(Replica):
         if changed or isinstance(old, Leader):
             self.emit(LeaderChanged(leader, ballot, False))
         if leader is not None and changed:
-            self.tell(f"following {self.name_of(leader)} in term {ballot.term}")
+            self.log_message(f"following {self.name_of(leader)} in term {ballot.term}")
             self.election_adapter.on_leader(leader, ballot, self.now)
 
     def become_candidate(
@@ -171,7 +171,7 @@ class Node(Replica):
             self.leader = None
             self.emit(LeaderChanged(None, self.promised, False))
         self.campaigns.campaign_at = None
-        self.tell(f"starting an election: {reason}")
+        self.log_message(f"starting an election: {reason}")
         self.clocks.begin()
         candidate = Candidate(self, ordered_by, above)
         self.role = candidate
@@ -186,7 +186,7 @@ class Node(Replica):
         self.leader = self.self_id
         self.leader_ballot = ballot
         self.campaigns.failed = 0
-        self.tell(f"leading in term {ballot.term} from entry {self.log.last_index + 1}")
+        self.log_message(f"leading in term {ballot.term} from entry {self.log.last_index + 1}")
         leader = Leader(self, ballot, promisers)
         self.role = leader
         leader.start()
@@ -202,22 +202,22 @@ class Node(Replica):
             queue = old.take_queue()
             if queue:
                 self.emit(NotAppended(queue, "no_leader"))
-        tickets = old.reads.abandon()
-        if tickets:
-            self.emit(ReadFailed(tickets, "no_leader"))
+        request_ids = old.reads.abandon()
+        if request_ids:
+            self.emit(ReadFailed(request_ids, "no_leader"))
 
     def may_campaign(self) -> bool:
         """Return whether this node is a voter without a leader, and has no reason to delay a
         campaign.
         """
         return (
-            self.birth is None
+            self.bootstrap is None
             and not self.outdated
             and isinstance(self.role, Follower)
             and self.is_voter(self.self_id)
             and not self.hears_leader()
             and self.now >= max(self.campaigns.late_until, self.campaigns.quiet_until)
-            and self.promise_ticket <= self.durability.durable_ticket
+            and self.promise_write_id <= self.durability.durable_write_id
         )
 
     def _collect_election_actions(self) -> None:
@@ -234,8 +234,8 @@ class Node(Replica):
     # --- status and invariants --------------------------------------------------------------------
 
     @property
-    def standing(self) -> ServerState:
-        if self.birth is not None:
+    def state(self) -> ServerState:
+        if self.bootstrap is not None:
             return ServerState.BLANK
         if isinstance(self.role, Leader):
             return ServerState.LEADER
@@ -298,12 +298,12 @@ def _on_received(node: Node, event: Received) -> None:
 
 def _on_persisted(node: Node, event: Persisted) -> None:
     before = node.durability.durable_index
-    for effect in node.durability.persisted(event.ticket, node.now):
+    for effect in node.durability.persisted(event.write_id, node.now):
         node.emit(effect)
-    if node.birth is not None and node.bootstrap_write_id <= node.durability.durable_ticket:
-        joining.run_bootstrap_actions(node, node.birth.on_durable())
+    if node.bootstrap is not None and node.bootstrap_write_id <= node.durability.durable_write_id:
+        joining.run_bootstrap_actions(node, node.bootstrap.on_durable())
     node.role.on_persisted(node.durability.durable_index > before)
-    if node.commit > node.commit_told:
+    if node.commit > node.commit_emitted:
         node.advance_commit(node.commit)
 
 
@@ -332,10 +332,10 @@ def _on_append_noop(node: Node, event: AppendNoop) -> None:
 
 
 def _on_read(node: Node, event: Read) -> None:
-    node.role.read(event.ticket)
+    node.role.read(event.request_id)
 
 
-def _on_protocol_heard(node: Node, event: ProtocolHeard) -> None:
+def _on_protocol_heard(node: Node, event: ProtocolReported) -> None:
     source = event.source
     if not (event.server_name or source in node.voters or source in node.protocols.heard):
         return
@@ -360,19 +360,19 @@ def _on_connection_refused(node: Node, event: PeerRefused) -> None:
 
 def _on_transfer(node: Node, event: TransferLeadership) -> None:
     if isinstance(node.role, Leader):
-        if event.ticket:
-            node.role.changes.transfer(event.ticket, event.target)
+        if event.request_id:
+            node.role.changes.transfer(event.request_id, event.target)
         else:
             node.role.transfer_to(event.target)
-    elif event.ticket:
-        node.emit(RequestAnswered(event.ticket, False, "not_leader"))
+    elif event.request_id:
+        node.emit(AdminResult(event.request_id, False, "not_leader"))
 
 
 def _on_vote_change(node: Node, event: VoteChange) -> None:
     if isinstance(node.role, Leader):
         node.role.changes.change_vote(event)
     else:
-        node.emit(RequestAnswered(event.ticket, False, "not_leader"))
+        node.emit(AdminResult(event.request_id, False, "not_leader"))
 
 
 def _on_time(node: Node, event: TimeReached) -> None:
@@ -385,9 +385,9 @@ def _on_time(node: Node, event: TimeReached) -> None:
         if node.now - node.campaigns.late_until > node.timing.suspect_ceiling_us:
             node.campaigns.late_until = node.now + node.timing.heartbeat_us
         node.role.discount_pause(late_us)
-    if node.birth is not None:
+    if node.bootstrap is not None:
         joining.run_bootstrap_actions(
-            node, node.birth.on_deadline(node.now, announces=node.identified)
+            node, node.bootstrap.on_deadline(node.now, announces=node.identified)
         )
     else:
         node.election_adapter.on_deadline(node.now)
@@ -400,7 +400,7 @@ def _on_end_turn(node: Node, event: EndTurn) -> None:
         # A read index request may have been sent, and its retry will be due soon.
         node._deadline_known = False
     if node.log.last_time_us > node.log_time.latest_us:
-        node.log_time.saw(node.log.last_time_us, node.now)
+        node.log_time.observe(node.log.last_time_us, node.now)
     write = node.durability.take_write(node.log.last_index, node.now)
     if write is not None:
         node.emit(write)
@@ -441,7 +441,7 @@ def _on_append(node: Node, source: NodeId, message: Append) -> None:
     follower = _follow(node, source, message.ballot)
     if follower is not None:
         follower.on_append(message)
-        if node.birth is not None and node.log.last_index:
+        if node.bootstrap is not None and node.log.last_index:
             current = node.membership.current()
             assert current is not None
             joining.finish_bootstrap(node, current.cluster_id)
@@ -515,8 +515,8 @@ _ROUTINE = frozenset(
 _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Received: _on_received,
     BeaconSeen: joining.on_beacon,
-    ProtocolHeard: _on_protocol_heard,
-    OtherClusterMet: dissolution.on_other_cluster,
+    ProtocolReported: _on_protocol_heard,
+    OtherClusterFound: dissolution.on_other_cluster,
     ClusterGone: dissolution.on_dissolved,
     Persisted: _on_persisted,
     EntryApplied: _on_applied,

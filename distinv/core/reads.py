@@ -27,7 +27,7 @@ two seconds.
 class _Waiting:
     round: int
     index: int
-    ticket: int
+    request_id: int
 
 
 class ReadRounds:
@@ -40,9 +40,9 @@ class ReadRounds:
         self._confirmed = 0
         self._fresh = False
 
-    def add(self, ticket: int, commit: int) -> None:
+    def add(self, request_id: int, commit: int) -> None:
         """Queue a read. Only a round that starts after this call can confirm it."""
-        self.waiting.append(_Waiting(self.round + 1, commit, ticket))
+        self.waiting.append(_Waiting(self.round + 1, commit, request_id))
         self._fresh = True
 
     def next_round(self, now: int, interval_us: int) -> bool:
@@ -76,18 +76,18 @@ class ReadRounds:
             return None
         confirmed = quorum_value(sets, {**rounds, self_id: self.round})
         self._confirmed = max(self._confirmed, confirmed)
-        tickets: list[int] = []
+        request_ids: list[int] = []
         index = 0
         while self.waiting and self.waiting[0].round <= confirmed:
             read = self.waiting.popleft()
-            tickets.append(read.ticket)
+            request_ids.append(read.request_id)
             index = max(index, read.index)
-        return (tuple(tickets), index) if tickets else None
+        return (tuple(request_ids), index) if request_ids else None
 
     def abandon(self) -> tuple[int, ...]:
-        tickets = tuple(read.ticket for read in self.waiting)
+        request_ids = tuple(read.request_id for read in self.waiting)
         self.waiting.clear()
-        return tickets
+        return request_ids
 
 
 class ReadIndexRequests:
@@ -110,10 +110,10 @@ class ReadIndexRequests:
         self._sent_at = 0
         self._unanswered_since = 0
 
-    def add(self, ticket: int, now: int) -> None:
+    def add(self, request_id: int, now: int) -> None:
         if not self.waiting:
             self._unanswered_since = now
-        self.waiting.append(ticket)
+        self.waiting.append(request_id)
 
     def unanswered_us(self, now: int) -> int:
         """Return how long reads have been waiting without any response."""
@@ -159,8 +159,8 @@ class ReadIndexRequests:
         return served
 
     def abandon(self) -> tuple[int, ...]:
-        tickets = tuple(self.waiting)
-        self._dequeued += len(tickets)
+        request_ids = tuple(self.waiting)
+        self._dequeued += len(request_ids)
         self.waiting.clear()
         self._in_flight.clear()
-        return tickets
+        return request_ids

@@ -14,8 +14,8 @@ from attrs import define
 
 from distinv._util.throttle import Throttle
 from distinv.config import Timing
-from distinv.core.birth import Bootstrap
-from distinv.core.elector import ElectionAdapter
+from distinv.core.bootstrap import Bootstrap
+from distinv.core.election_adapter import ElectionAdapter
 from distinv.core.events import Committed, Effect, InvariantBroken, MembersChanged, Send
 from distinv.core.failure import FailureDetector, LocalHealth
 from distinv.core.protocols import Protocols, ReportedVersion
@@ -25,7 +25,7 @@ from distinv.core.sequencer import Sequencer, Startup
 from distinv.election.api import Election
 from distinv.entry import NO_BALLOT, TERM_JUMP_MAX, Ballot, Entry, EntryKind, NodeId
 from distinv.storage.api import (
-    BirthRecord,
+    BootstrapRecord,
     EntryRecord,
     PromiseRecord,
     TruncateRecord,
@@ -118,7 +118,7 @@ class Role(Protocol):
 
     @property
     def reads(self) -> ReadIndexRequests | ReadRounds: ...
-    def read(self, ticket: int) -> None:
+    def read(self, request_id: int) -> None:
         """Start a linearizable read. The result is `ReadReady` or `ReadFailed`."""
         ...
 
@@ -168,7 +168,7 @@ class Replica(Sequencer):
         """The highest ballot promised. It never decreases, and is durable before any peer learns of
         it (invariant 2).
         """
-        self.promise_ticket = 0
+        self.promise_write_id = 0
         """Id of the write that makes `promised` durable."""
         self.last_promise: Promise | None = None
         self.refresh_voters()
@@ -177,7 +177,7 @@ class Replica(Sequencer):
         self.health = LocalHealth(timing)
         self.detector = FailureDetector(timing, self.health)
         self.election_adapter = ElectionAdapter(election_label, election, self_id, timing)
-        self.questions = ReadIndexRequests()
+        self.read_index_requests = ReadIndexRequests()
         self.campaigns = Campaigns(now, -timing.suspect_ceiling_us)
         self.transfer_backoff = TransferBackoff(timing)
         self.last_reprepare: int | None = None
@@ -197,8 +197,8 @@ class Replica(Sequencer):
         self._contradictions = Throttle(timing.alarm_us, 1)
         self._take_first_role()
 
-    def _start_bootstrap(self, record: BirthRecord, expect: int, joins: int) -> None:
-        self.birth = Bootstrap(
+    def _start_bootstrap(self, record: BootstrapRecord, expect: int, joins: int) -> None:
+        self.bootstrap = Bootstrap(
             *(self.self_id, self.server_name, self.cluster_name, expect, record),
             timing=self.timing,
             limits=self.limits,
@@ -222,7 +222,7 @@ class Replica(Sequencer):
         """Emit `effect` only once the current promise is durable. If it already is, do not wait for
         other writes.
         """
-        if self.promise_ticket > self.durability.durable_ticket:
+        if self.promise_write_id > self.durability.durable_write_id:
             self.hold(effect)
         else:
             self._out.append(effect)
@@ -281,7 +281,7 @@ class Replica(Sequencer):
         self.promised = ballot
         self.last_promise = None
         self.record(PromiseRecord(ballot))
-        self.promise_ticket = self.durability.open_ticket
+        self.promise_write_id = self.durability.next_write_id
 
     def append(self, entry: Entry) -> None:
         """Append the next entry, which becomes durable with this turn's write."""
@@ -309,7 +309,7 @@ class Replica(Sequencer):
         self.durability.truncated(index)
         self.record(TruncateRecord(index))
         self.on_voters_changed()
-        self.tell(f"dropped uncommitted entries after {index}", "debug")
+        self.log_message(f"dropped uncommitted entries after {index}", "debug")
 
     def advance_commit(self, index: int) -> None:
         """Advance the commit index, and emit `Committed` for the entries that are also locally
@@ -320,8 +320,8 @@ class Replica(Sequencer):
             if index >= self.membership.unknown_from:
                 self.on_voters_changed()
         usable = min(self.commit, self.durability.durable_index)
-        if usable > self.commit_told and usable > self.applied:
-            self.commit_told = usable
+        if usable > self.commit_emitted and usable > self.applied:
+            self.commit_emitted = usable
             self.emit(Committed(usable))
 
     def on_voters_changed(self) -> None:
@@ -355,7 +355,7 @@ class Replica(Sequencer):
     def abstain(self, voters_index: int) -> None:
         """Record that this server was removed on request, by the voter set at `voters_index`."""
         if not self.abstains:
-            self.tell(
+            self.log_message(
                 "this server was removed on request; it remains a learner and will not be "
                 "promoted automatically"
             )
@@ -394,7 +394,7 @@ class Replica(Sequencer):
         """
         self.contradicting.add(peer)
         if self._contradictions.allows("", self.now):
-            self.tell(
+            self.log_message(
                 f"the log of {self.name_of(peer)} contradicts entry {index}, which is committed "
                 "here. A server's disk was rolled back to an earlier state, so writes "
                 "acknowledged since then exist on one side only. This server will ignore that "

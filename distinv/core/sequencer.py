@@ -14,10 +14,10 @@ from typing import Any
 from attrs import frozen
 
 from distinv.config import Limits, Timing
-from distinv.core.birth import Bootstrap
+from distinv.core.bootstrap import Bootstrap
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
-from distinv.core.events import Effect, Event, InvariantBroken, ServerState, Tell
+from distinv.core.events import Effect, Event, InvariantBroken, LogMessage, ServerState
 from distinv.core.log import Log
 from distinv.core.protocols import Holdout
 from distinv.core.quorum import Membership
@@ -81,11 +81,11 @@ class Sequencer(ABC):
         8). Bootstrap commits entry 1 before any log holds it.
         """
         self.applied = applied
-        self.commit_told = 0
+        self.commit_emitted = 0
         self._check_applied()
         self.clocks = Clocks(self_id, timing.max_clock_skew_us)
         self.log_time = LogTime()
-        self.log_time.saw(self.log.last_time_us, now)
+        self.log_time.observe(self.log.last_time_us, now)
         self.leader: NodeId | None = None
         self.leader_ballot: Ballot = NO_BALLOT
         """Ballot of the most recent leader. This server no longer responds to a `Prepare` for that
@@ -95,18 +95,18 @@ class Sequencer(ABC):
         """Whether this node may accept commands from clients."""
         self.voters_heard: dict[NodeId, int] = {}
         """Time of the last message from each voter."""
-        self.birth: Bootstrap | None = None
+        self.bootstrap: Bootstrap | None = None
         self.outdated = False
         """Whether this server has lost data that it acknowledged under its current id. If so, it
         takes no further part in the protocol (invariant 12).
         """
         self._out: list[Effect] = []
-        self.snapshot_ticket = 0
+        self.snapshot_write_id = 0
         """Id of the write that restarts the journal after the latest snapshot."""
         self.identity_write_id = 0
         if recovered.node is None:
             self.record(IdentityRecord(self_id, self.cluster_name))
-            self.identity_write_id = self.durability.open_ticket
+            self.identity_write_id = self.durability.next_write_id
 
     # --- the interface ----------------------------------------------------------------------------
 
@@ -128,7 +128,7 @@ class Sequencer(ABC):
 
     @property
     @abstractmethod
-    def standing(self) -> ServerState:
+    def state(self) -> ServerState:
         """The state that `distinv status` shows."""
 
     @property
@@ -156,7 +156,7 @@ class Sequencer(ABC):
         return max(self.log.last_time_us, self.log_time.at(self.now))
 
     @property
-    def may_change_agreement(self) -> bool:
+    def may_change_settings(self) -> bool:
         """Whether this server knows enough about its peers to change the cluster settings. Valid
         only while serving.
         """
@@ -206,10 +206,10 @@ class Sequencer(ABC):
         """Record a wall-clock reading. The driver calls this before each turn (see
         `WallClock.read`).
         """
-        jumped_from_us = self.clocks.own.shown_us
+        jumped_from_us = self.clocks.own.raw_us
         if self.clocks.read_own(wall_us - now, now, slept_us):
-            by_s = (self.clocks.own.shown_us - jumped_from_us) // 1_000_000
-            self.tell(
+            by_s = (self.clocks.own.raw_us - jumped_from_us) // 1_000_000
+            self.log_message(
                 f"this machine's clock has jumped by {by_s:+} s; the new time will be used if it "
                 f"persists for {SETTLED_US // 1_000_000} s",
                 "warning",
@@ -222,8 +222,8 @@ class Sequencer(ABC):
     def emit(self, effect: Effect) -> None:
         self._out.append(effect)
 
-    def tell(self, text: str, level: str = "info") -> None:
-        self._out.append(Tell(level, text))
+    def log_message(self, text: str, level: str = "info") -> None:
+        self._out.append(LogMessage(level, text))
 
     def record(self, record: Any) -> None:
         self.durability.record(record)
@@ -235,7 +235,7 @@ class Sequencer(ABC):
         """
         return self._has_client_data or self.log.held_commands
 
-    def touch(self) -> None:
+    def mark_used(self) -> None:
         """Record that a snapshot contained client data."""
         self._has_client_data = True
 
@@ -246,7 +246,7 @@ class Sequencer(ABC):
         Until then the id must not be announced. If a crash lost it, a cluster proposed in the
         meantime would contain a voter that does not exist.
         """
-        return self.identity_write_id <= self.durability.durable_ticket
+        return self.identity_write_id <= self.durability.durable_write_id
 
     @property
     def may_fetch_snapshot(self) -> bool:
@@ -255,7 +255,7 @@ class Sequencer(ABC):
         Until then, crash recovery needs that snapshot's header to interpret the store, and fetching
         another snapshot would overwrite the header.
         """
-        return self.snapshot_ticket <= self.durability.durable_ticket
+        return self.snapshot_write_id <= self.durability.durable_write_id
 
     @property
     def stalled(self) -> bool:
@@ -287,7 +287,7 @@ class Sequencer(ABC):
             store_index,
             self.applied,
             self.durability.durable_index,
-            log.dispensable(limits.log_keep_entries, limits.log_keep_bytes),
+            log.compactable_index(limits.log_keep_entries, limits.log_keep_bytes),
         )
         if index <= log.base.index:
             return False

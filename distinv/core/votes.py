@@ -120,7 +120,7 @@ def retire(node: Replica) -> None:
     """Stop taking part in the protocol under the current id."""
     node.outdated = True
     node.durability.drop_held()
-    node.tell(
+    node.log_message(
         "this server holds less than it has acknowledged, so its disk was rolled back to an "
         "earlier state. It must not vote again under its current id",
         "error",

@@ -18,6 +18,7 @@ from typing import Protocol, TypeAlias, runtime_checkable
 
 from attrs import frozen
 
+from distinv._util.deprecation import deprecated_aliases
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 
@@ -50,7 +51,7 @@ class Deliver:
 
 
 @frozen
-class Tell:
+class LogMessage:
     """Action: write a message to the server's log."""
 
     text: str
@@ -58,7 +59,7 @@ class Tell:
     """One of "debug", "info", "warning" or "error"."""
 
 
-MulticastAction: TypeAlias = Unicast | Group | Deliver | Tell
+MulticastAction: TypeAlias = Unicast | Group | Deliver | LogMessage
 
 
 @frozen
@@ -119,3 +120,6 @@ class Acknowledged(Protocol):
 
 class MulticastFactory(Protocol):
     def __call__(self, context: MulticastContext) -> Multicast: ...
+
+
+deprecated_aliases(__name__, {"Tell": "LogMessage"})

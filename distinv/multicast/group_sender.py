@@ -23,7 +23,7 @@ import msgspec
 from attrs import define
 
 from distinv.entry import NodeId
-from distinv.multicast.api import Group, MulticastAction, MulticastContext, Tell, Unicast
+from distinv.multicast.api import Group, LogMessage, MulticastAction, MulticastContext, Unicast
 from distinv.multicast.frames import (
     ANNOUNCE,
     BEGIN,
@@ -314,7 +314,7 @@ class GroupSender:
         if self._logged_working is not False:
             self._logged_working = False
             actions.append(
-                Tell(f"{text}; sending to each server over its own link, as fanout does")
+                LogMessage(f"{text}; sending to each server over its own link, as fanout does")
             )
 
     def on_response(self, source: NodeId, frame: Frame, now: int) -> list[MulticastAction]:
@@ -343,7 +343,7 @@ class GroupSender:
             if self._grouped and not self._logged_working:
                 self._logged_working = True
                 actions.append(
-                    Tell("sending each batch once, to the cluster's multicast group", "info")
+                    LogMessage("sending each batch once, to the cluster's multicast group", "info")
                 )
         return actions
 

@@ -131,7 +131,7 @@ class Cluster:
             )
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
-        self._audience = ObserverGroup(registry.observers(), self._name, self._server_name)
+        self._observer_group = ObserverGroup(registry.observers(), self._name, self._server_name)
         self._plan = Plan(
             settings=Settings(
                 self._name, self._server_name, expect or 0, _label_of(election), preempt
@@ -148,7 +148,7 @@ class Cluster:
             discovery=registry.discovery(discovery or ("static" if addresses else "beacon")),
             transport=registry.transport(transport),
             storage=registry.storage(storage),
-            audience=self._audience,
+            observer_group=self._observer_group,
             random=randomness(seed),
             log=None if log is None else registry.log(log, self._name),
         )
@@ -231,9 +231,9 @@ class Cluster:
             and self._engine.node.other_voters()
             and await self._transfer_leadership(None)
         ):
-            self._audience.say("transferred leadership; stopping")
+            self._observer_group.log("transferred leadership; stopping")
         else:
-            self._audience.say("stopping")
+            self._observer_group.log("stopping")
         driver.stop()
         await driver.ended.wait()
 
@@ -402,7 +402,7 @@ class Cluster:
         driver.transfer(target)
 
         def settled() -> bool:
-            called_off = isinstance(node.role, Leader) and not node.role.handing_over
+            called_off = isinstance(node.role, Leader) and not node.role.transferring
             return called_off or driver.ended.is_set() or node.leader not in (None, node.self_id)
 
         # This matches `HandOver.patience_us`: one period for queued entries and one for the

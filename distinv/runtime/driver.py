@@ -76,7 +76,7 @@ class Driver:
         transport: Transport,
         discovery: Discovery,
         storage: Storage,
-        audience: ObserverGroup,
+        observer_group: ObserverGroup,
         config: Config,
         snapshots: Snapshots,
         renew: Renew,
@@ -101,7 +101,7 @@ class Driver:
         self._transport = transport
         self._discovery = discovery
         self._group = group
-        self._audience = audience
+        self._observer_group = observer_group
         self._timing = config.timing
         self._limits = config.limits
         self._inbox: deque[Datagram] = deque()
@@ -201,7 +201,7 @@ class Driver:
             error = broken
         self.failure = error
         if isinstance(error, DistinvError):
-            self._audience.say(str(error), "error")
+            self._observer_group.log(str(error), "error")
         else:
             LOGGER.error("the server stopped because of an unhandled exception", exc_info=error)
 
@@ -216,7 +216,7 @@ class Driver:
             if isinstance(outcome, StorageError):
                 self._fail(outcome)
         self._committed.close()
-        self._audience.tell([Stopped(self.failure)])
+        self._observer_group.emit([Stopped(self.failure)])
         self.ended.set()
         self._changed.set()
 
@@ -302,7 +302,7 @@ class Driver:
         try:
             await self._discovery.listen(deliver)
         except Exception as error:
-            self._audience.say(f"can no longer receive announcements: {error!r}", "warning")
+            self._observer_group.log(f"can no longer receive announcements: {error!r}", "warning")
 
     async def _read_storage(self) -> None:
         with self._committed.reader() as committed:
@@ -326,7 +326,7 @@ class Driver:
             if job.fatal:
                 raise
             job.fail()
-            self._audience.say(f"a query failed: {error}", "warning")
+            self._observer_group.log(f"a query failed: {error}", "warning")
         else:
             job.finish(result, monotonic_us())
             self._alarm.ring()
@@ -344,7 +344,7 @@ class Driver:
         except StorageError as error:
             snapshots.discard()
             backoff_s = engine.snapshot_rejected(monotonic_us()) // SECOND
-            self._audience.say(
+            self._observer_group.log(
                 f"cannot use the received snapshot: {error} Retrying in {backoff_s} s",
                 "warning",
             )
@@ -361,7 +361,7 @@ class Driver:
 
     async def _start_over(self, past: ResetReason) -> None:
         """Archive the current engine's data and continue with an uninitialized engine."""
-        self._audience.say(_reset_message(past), "warning")
+        self._observer_group.log(_reset_message(past), "warning")
         with anyio.CancelScope(shield=True):
             while self._jobs:
                 await self.sleep(self._timing.tick_us)
@@ -447,7 +447,7 @@ class Driver:
         if self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
-            self._audience.say("left the cluster; the data directory is no longer needed")
+            self._observer_group.log("left the cluster; the data directory is no longer needed")
             self.stop()
         past = None if self._installing or self._stopping else engine.past(now)
         if past is not None:
@@ -524,7 +524,7 @@ class Driver:
 
     def _execute(self, turn: Turn) -> None:
         if turn.write is not None:
-            self._storage.submit(turn.write.ticket, turn.write.records)
+            self._storage.submit(turn.write.write_id, turn.write.records)
         if turn.datagrams:
             self._transport.send(turn.datagrams)
         for peer, address in turn.probes:
@@ -541,7 +541,7 @@ class Driver:
         while self._log_worker is not None and self.engine.log_requests:
             self._start(self._log_worker.run, self.engine.log_requests.pop(0))
         node = self.engine.node
-        hands_over = type(node.role) is Leader and node.role.hand_over.target is not None
+        hands_over = type(node.role) is Leader and node.role.transfer.target is not None
         situation = (node.role, hands_over, node.leader, node.leader_ballot, node.serving)
         if turn.lines or self._measurements is not None or situation != self._situation:
             self._publish(turn, situation)
@@ -551,7 +551,7 @@ class Driver:
     def _publish_started(self) -> None:
         if self._measurements is not None:
             self._measurements.attach(self.engine)
-            self._audience.tell([Started(self.engine.self_id, self._transport.address)])
+            self._observer_group.emit([Started(self.engine.self_id, self._transport.address)])
 
     async def _tick(self) -> None:
         while True:
@@ -559,7 +559,7 @@ class Driver:
             if not self.renewing:
                 self.engine.control.commits.monitor(monotonic_us())
                 self.wake()
-                self._audience.tell([tick_of(self.engine, len(self._inbox), self.counters())])
+                self._observer_group.emit([tick_of(self.engine, len(self._inbox), self.counters())])
 
     async def _measure_disk(self, path: str) -> None:
         while True:
@@ -584,7 +584,7 @@ class Driver:
         if self._measurements is not None:
             events += self._measurements.take(self.engine)
         if events:
-            self._audience.tell(events)
+            self._observer_group.emit(events)
 
 
 def _reset_message(past: ResetReason) -> str:

@@ -1,8 +1,8 @@
 """Server events, and their delivery to the `distinv` logger and to observer plugins.
 
 Observers are created once at startup. After each turn that produced events, every observer receives
-them as one batch of `Tell` (a log message), `LeaderChanged` and the classes below. If an observer
-raises an exception, the error is logged and the observer is disabled.
+them as one batch of `LogMessage` (a log message), `LeaderChanged` and the classes below. If an
+observer raises an exception, the error is logged and the observer is disabled.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import frozen
 
-from distinv._util.deprecation import deprecated_aliases
-from distinv.core.events import LeaderChanged, Tell
+from distinv._util.deprecation import deprecated_aliases, renamed_members
+from distinv.core.events import LeaderChanged, LogMessage
 from distinv.errors import PluginError
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
 from distinv.transport.api import Address
@@ -115,6 +115,7 @@ class CommandAnswered:
     """Trace context sent by the client's tracer; usually empty."""
 
 
+@renamed_members(say="log", complain="log_error", tell="emit")
 class ObserverGroup:
     """Delivers one server's events to the logger and to its observers."""
 
@@ -134,18 +135,18 @@ class ObserverGroup:
                 raise PluginError(f"the observer {name} failed to start: {error!r}") from error
         self.attentive = bool(self._observers)
 
-    def say(self, text: str, level: str = "info") -> None:
+    def log(self, text: str, level: str = "info") -> None:
         """Log a message from the runtime at `level` (debug, info, warning or error)."""
-        self.tell((Tell(level, text),))
+        self.emit((LogMessage(level, text),))
 
-    def complain(self, text: str, error: Exception) -> None:
+    def log_error(self, text: str, error: Exception) -> None:
         """Log a plugin failure as an error, with its traceback."""
-        self.tell((Tell("error", f"{text}: {error!r}", error),))
+        self.emit((LogMessage("error", f"{text}: {error!r}", error),))
 
-    def tell(self, events: Sequence[object]) -> None:
+    def emit(self, events: Sequence[object]) -> None:
         """Deliver the events of one turn, in order."""
         for event in events:
-            if isinstance(event, Tell):
+            if isinstance(event, LogMessage):
                 level, name = _LEVELS[event.level], self._server_name
                 LOGGER.log(level, "%s: %s", name, event.text, exc_info=event.error)
         for name, observer in tuple(self._observers):
@@ -172,9 +173,9 @@ __all__ = [
     "Started",
     "Stopped",
     "Synced",
-    "Tell",
+    "LogMessage",
     "Tick",
 ]
 
 
-deprecated_aliases(__name__, {"Audience": "ObserverGroup"})
+deprecated_aliases(__name__, {"Tell": "LogMessage", "Audience": "ObserverGroup"})

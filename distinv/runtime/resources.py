@@ -57,7 +57,7 @@ class Plan:
     discovery: DiscoveryFactory
     transport: TransportFactory
     storage: StorageFactory
-    audience: ObserverGroup
+    observer_group: ObserverGroup
     random: Random
     log: ChosenLog | None = None
 
@@ -147,7 +147,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
     inline = bool(getattr(storage, "in_memory", False))
     if not inline and is_unfinished(plan.data_dir):
         await anyio.to_thread.run_sync(finish, plan.data_dir)
-        plan.audience.say("finished archiving the previous data")
+        plan.observer_group.log("finished archiving the previous data")
     recovered = storage.recover() if inline else await anyio.to_thread.run_sync(storage.recover)
     # Check again, because a recovery may have started before we took the lock.
     check_not_interrupted(plan.data_dir)
@@ -166,8 +166,8 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         if inline:
             keyring = None if plan.key is None else Keyring([plan.key])
             return Resources(storage, inline, recovered, machine, snapshots, (), keyring)
-        say = plan.audience.say
-        keyring = None if plan.key is None else open_keyring(plan.data_dir, plan.key, say)
+        log = plan.observer_group.log
+        keyring = None if plan.key is None else open_keyring(plan.data_dir, plan.key, log)
         applied = _open_applied(plan.data_dir, machine, recovered)
     except BaseException:
         machine.abandon()
@@ -218,7 +218,7 @@ def _check_directory(plan: Plan, recovered: Recovered) -> None:
             f"{name!r}; give this server its own data directory"
         )
     if recovered.torn:
-        plan.audience.say("discarded a torn write at the end of the journal")
+        plan.observer_group.log("discarded a torn write at the end of the journal")
 
 
 def _check_kind_of_log(plan: Plan, recovered: Recovered) -> None:

@@ -84,7 +84,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
             plan, holder.resources.keyring, found, boot, transport, discovery
         )
         await run_identity_check(check, transport, discovery)
-    plan.audience.say(f"listening on {host}:{port} as a server of cluster {name!r}")
+    plan.observer_group.log(f"listening on {host}:{port} as a server of cluster {name!r}")
     shared_log = _log_settings(plan, binding, transport)
     engine = _make_engine(plan, holder.resources, boot, transport, discovery, shared_log)
     group = _join_group(plan, transport) if engine.uses_group else None
@@ -101,7 +101,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         transport=transport,
         discovery=discovery,
         storage=holder.resources.storage,
-        audience=plan.audience,
+        observer_group=plan.observer_group,
         config=plan.config,
         snapshots=holder.resources.snapshots,
         renew=renew,
@@ -110,7 +110,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         log=log,
         # `renew` replaces the resources, so look them up on each call.
         on_applied=lambda: holder.resources.mark_applied(),
-        measurements=Measurements(monotonic_us) if plan.audience.attentive else None,
+        measurements=Measurements(monotonic_us) if plan.observer_group.attentive else None,
     )
     return Opened(driver, transport.address)
 
@@ -145,7 +145,7 @@ async def _open_network(
     )
     with blaming("discovery"):
         found = await plan.discovery(context)
-    discovery = GuardedDiscovery(found, plan.config, plan.audience.complain)
+    discovery = GuardedDiscovery(found, plan.config, plan.observer_group.log_error)
     stack.push_async_callback(_close_shielded, discovery)
     return transport, discovery
 
@@ -156,7 +156,7 @@ def _log_settings(plan: Plan, binding: Binding, transport: Transport) -> LogSett
     if binding.advertised is None:
         return LogSettings(plan.log.label, lambda: _addresses(transport))
     host, port = binding.advertised[0], binding.advertised[1] or transport.address[1]
-    plan.audience.say(f"advertising the address {host}:{port}")
+    plan.observer_group.log(f"advertising the address {host}:{port}")
     return LogSettings(plan.log.label, lambda: [(host, port)], advertised=True)
 
 
@@ -186,7 +186,9 @@ def _join_group(plan: Plan, transport: Transport) -> GroupListener | None:
     try:
         return transport.join_group(group)
     except ConfigError as problem:
-        plan.audience.say(f"{problem}; this server will receive over its links instead", "warning")
+        plan.observer_group.log(
+            f"{problem}; this server will receive over its links instead", "warning"
+        )
         return None
 
 
@@ -221,7 +223,7 @@ def _make_identity_check(
         timing=plan.config.timing,
         limits=plan.config.limits,
         random=plan.random,
-        log=plan.audience.say,
+        log=plan.observer_group.log,
         now=monotonic_us(),
     )
 

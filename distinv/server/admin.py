@@ -226,8 +226,8 @@ class AdminRequests:
 
     # --- replies ------------------------------------------------------------------------------
 
-    def on_answered(self, answered: events.RequestAnswered, view: LeadershipView) -> None:
-        found = self._waiting.pop(answered.ticket, None)
+    def on_answered(self, answered: events.AdminResult, view: LeadershipView) -> None:
+        found = self._waiting.pop(answered.request_id, None)
         if found is None:
             return
         client, request = found

@@ -99,7 +99,7 @@ class Announcer:
 
     def _beacon(self, now: int, forked: int = 0) -> Beacon:
         node = self._node
-        ends = node.birth is not None or node.log.dissolved is not None
+        ends = node.bootstrap is not None or node.log.dissolved is not None
         leader = None if ends else node.leader
         address = self._endpoint.address_of(leader) if leader not in (None, node.self_id) else None
         return Beacon(
@@ -111,7 +111,7 @@ class Announcer:
             node.leader_ballot,
             node.log.last_index,
             self._settings.expect,
-            node.birth.sees if node.birth is not None else (),
+            node.bootstrap.sees if node.bootstrap is not None else (),
             *self._endpoint.speaks,
             role=self.server_list.role(),
             commit=node.commit,
@@ -208,7 +208,7 @@ class Announcer:
             self.server_list.servers(),
             machine.session_count,
             self.server_list.leaderless.lasts_us(node.now),
-            node.now + node.clocks.own.shown_us,
+            node.now + node.clocks.own.raw_us,
             node.role.time_us if isinstance(node.role, Leader) else 0,
             self._limits,
             settings.put_back_us,

@@ -187,7 +187,7 @@ class ClientHandler:
             return "not_leader"
         if not view.serving:
             return "no_leader" if view.quorum else "no_quorum"
-        if view.handing_over or view.dissolving:
+        if view.transferring or view.dissolving:
             return "no_leader"
         return "overloaded" if self.pending >= self._limits.pending_commands else None
 

@@ -48,7 +48,7 @@ class SettingsProposer:
         since.
         """
         node, present = self._node, machine.agreement
-        may_change = present.protocol < CLUSTER_SETTINGS_SINCE or node.may_change_agreement
+        may_change = present.protocol < CLUSTER_SETTINGS_SINCE or node.may_change_settings
         kinds = {type(each) for each in commands}
         newest = node.cluster_protocol if may_change else 0
         if not (needed or KeyDrop in kinds or node.protocol_confirmed):

@@ -57,7 +57,7 @@ class Context:
     """Callback that refreshes `ClientHandler.view`."""
     read_log: Callable[[int, int, int], list[Entry]]
     """`read_log(first, last, bytes_max)` reads entries from storage."""
-    lines: list[events.Tell]
+    lines: list[events.LogMessage]
     """The log messages of the current turn."""
 
     def send(self, to: NodeId, message: Any, now: int) -> None:
@@ -65,14 +65,14 @@ class Context:
         send(to, encode(message), now)
 
     def log(self, text: str, level: str = "info") -> None:
-        self.lines.append(events.Tell(level, text))
+        self.lines.append(events.LogMessage(level, text))
 
 
 class LeadershipView(msgspec.Struct, frozen=True):
     """The client handler's view of the current leadership."""
 
     serving: bool
-    handing_over: bool
+    transferring: bool
     quorum: bool
     """Whether a majority of the voters is reachable."""
     leader: NodeId | None

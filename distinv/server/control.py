@@ -87,7 +87,7 @@ class Control:
             rejection = "" if keys.dropped == dropped else _NOT_CURRENT
             self._send(client, keys.on_request(message, rejection), node.now)
 
-        if message.step != "add" or node.birth is not None:
+        if message.step != "add" or node.bootstrap is not None:
             self._send(client, keys.on_request(message), now)
         elif node.leader is None:
             self._send(client, keys.on_request(message, _NOT_CURRENT), now)

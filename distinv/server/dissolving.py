@@ -18,8 +18,8 @@ from typing import TypeAlias
 from attrs import define, frozen
 
 from distinv._util.throttle import Throttle
-from distinv.core.dissolution import gives_way_to, may_give_way
-from distinv.core.events import ClusterGone, OtherClusterMet
+from distinv.core.dissolution import may_dissolve, successor_cluster
+from distinv.core.events import ClusterGone, OtherClusterFound
 from distinv.entry import NodeId
 from distinv.server.context import Context
 from distinv.server.machine import Machine
@@ -111,7 +111,7 @@ class Dissolving:
         """Probe the other cluster once it has been seen repeatedly; a single beacon proves
         little.
         """
-        if not may_give_way(self._node):
+        if not may_dissolve(self._node):
             return
         timing, other = self._timing, self._others.pop(beacon.cluster_id, None)
         if other is None or now - other.last_seen > 4 * timing.beacon_us:
@@ -132,20 +132,20 @@ class Dissolving:
         node, own = self._node, self._endpoint.cluster_id
         if message.cluster_name != self._settings.cluster_name or not own:
             return
-        if node.leader is None or node.birth is not None or node.log.dissolved is not None:
+        if node.leader is None or node.bootstrap is not None or node.log.dissolved is not None:
             return
         answer = ClusterProbeReply(
             message.nonce, own, self._settings.server_name, node.has_client_data
         )
         self._endpoint.send_to(incoming.address, encode(answer), now, incoming.seal)
 
-    def on_encountered(self, message: ClusterProbeReply, now: int) -> OtherClusterMet | None:
+    def on_encountered(self, message: ClusterProbeReply, now: int) -> OtherClusterFound | None:
         other = self._others.get(message.cluster_id)
         if other is None or not other.nonce or other.nonce != message.nonce:
             return None
         if now - other.probed_at > self._timing.beacon_us:
             return None
-        return OtherClusterMet(message.cluster_id, message.server_name, message.touched)
+        return OtherClusterFound(message.cluster_id, message.server_name, message.touched)
 
     # --- dissolution of this cluster ----------------------------------------------------------
 
@@ -157,7 +157,7 @@ class Dissolving:
         named = message.cluster_name == self._settings.cluster_name and message.cluster_id
         if not named or incoming.cluster_id == message.cluster_id:
             return None
-        if node.birth is not None:
+        if node.bootstrap is not None:
             return ClusterGone(message.cluster_id)
         if message.cluster_id == own and not node.hears_leader():
             self.reported = Dissolved(own, message.successor)
@@ -166,7 +166,7 @@ class Dissolving:
     def verdict(self, machine: Machine, now: int) -> Dissolved | None:
         """Return this server's cluster if it has been dissolved and holds no client data."""
         own = self._endpoint.cluster_id
-        successor = gives_way_to(self._node)
+        successor = successor_cluster(self._node)
         if successor is not None:
             found = Dissolved(own, successor.cluster_id)
         elif self.reported is not None:

@@ -48,16 +48,16 @@ class Effects:
             events.SendEntries: self._send_entries,
             events.Committed: self.applier.on_committed,
             events.FetchSnapshot: lambda effect, now: self.maintenance.want(effect.source, now),
-            events.ReadReady: lambda effect, now: reads.on_ready(effect.tickets, effect.index),
+            events.ReadReady: lambda effect, now: reads.on_ready(effect.request_ids, effect.index),
             events.ReadFailed: self._read_failed,
             events.NotAppended: self._not_appended,
             events.DropSubmissions: self._drop_submissions,
-            events.RequestAnswered: self._request_answered,
+            events.AdminResult: self._request_answered,
             events.Probe: self._probe,
             events.LeaderChanged: self._leader_changed,
             events.MembersChanged: lambda effect, now: self.announcer.server_list.changed(),
-            events.Born: self._born,
-            events.Tell: lambda effect, now: context.lines.append(effect),
+            events.Bootstrapped: self._born,
+            events.LogMessage: lambda effect, now: context.lines.append(effect),
             **dict.fromkeys(events.LogRequest.__subclasses__(), self._log_request),
         }
 
@@ -91,7 +91,7 @@ class Effects:
 
     def _read_failed(self, effect: events.ReadFailed, now: int) -> None:
         self.context.update_leadership_view()
-        self.client_handler.reads.on_failed(effect.tickets, effect.reason)
+        self.client_handler.reads.on_failed(effect.request_ids, effect.reason)
 
     def _not_appended(self, effect: events.NotAppended, now: int) -> None:
         self.context.update_leadership_view()
@@ -104,9 +104,9 @@ class Effects:
         self.client_handler.on_not_appended(self.client_handler.take_submissions(), "no_leader")
         self.proposer.forget()
 
-    def _request_answered(self, effect: events.RequestAnswered, now: int) -> None:
+    def _request_answered(self, effect: events.AdminResult, now: int) -> None:
         self.context.update_leadership_view()
-        if effect.ticket == LEAVING and not effect.done:
+        if effect.request_id == LEAVING and not effect.done:
             self.leaving.on_rejected(effect.detail, effect.detail)
         self.admin.on_answered(effect, self.client_handler.view)
 
@@ -123,7 +123,7 @@ class Effects:
         server_list.changed()
         self.announcer.announce_by(now + self.context.timing.link_ack_us)
 
-    def _born(self, effect: events.Born, now: int) -> None:
+    def _born(self, effect: events.Bootstrapped, now: int) -> None:
         self.context.endpoint.cluster_id = ClusterId(effect.cluster_id)
         self.announcer.announce_by(now)
 

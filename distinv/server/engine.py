@@ -4,7 +4,7 @@ A driver (the runtime or the simulator) feeds in events and then ends the turn:
 
     engine.receive(data, address, now) ...      for each queued datagram
     turn = engine.end_turn(now)                 then write, sync and send its output
-    engine.persisted(turn.write.ticket, now)    once that write is durable
+    engine.persisted(turn.write.write_id, now)    once that write is durable
 
 The engine builds the server's components and runs each turn. `router.py` dispatches incoming
 messages, `effects.py` executes the node's decisions, and `applier.py` applies committed entries.
@@ -60,7 +60,7 @@ class Turn(msgspec.Struct, frozen=True):
     write: events.Write | None
     datagrams: list[tuple[Address, bytes]]
     probes: list[tuple[NodeId, Address]]
-    lines: list[events.Tell]
+    lines: list[events.LogMessage]
     jobs: list[BackgroundJob]
     snapshot: SnapshotHead | None
     """A fully received snapshot. The driver verifies it, installs it and calls `installed`."""
@@ -113,7 +113,7 @@ class Engine:
         """Whether `client_handler.view` is current (the node has had no event since it was set)."""
         self._had_effects = False
         """Whether the node has produced effects since the last turn ended."""
-        self._lines: list[events.Tell] = []
+        self._lines: list[events.LogMessage] = []
         self._log_throttle = Throttle(timing.notice_us, 1)
         """Rate limit for log messages; one datagram can hold thousands of invalid messages."""
 
@@ -476,7 +476,7 @@ class Engine:
             return
         self._view_is_current = True
         node = self.node
-        leader = node.leader if node.birth is None else None
+        leader = node.leader if node.bootstrap is None else None
         address = None
         if leader is not None and leader != self.self_id:
             address = self.endpoint.address_of(leader)
@@ -484,7 +484,7 @@ class Engine:
         settled = max(protocol, self.machine.agreement.protocol) >= node.protocol
         self.client_handler.view = LeadershipView(
             node.serving,
-            getattr(node.role, "handing_over", False),
+            getattr(node.role, "transferring", False),
             leader is not None or node.hears_quorum(),
             leader,
             address,

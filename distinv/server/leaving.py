@@ -2,7 +2,7 @@
 
 The server may stop only after the leader has sent `Removed`, which means that a majority of the
 remaining voters knows about the change. Until then, they may need this server in order to learn of
-it (`core/changes.py`).
+it (`core/reconfiguration.py`).
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Leaving:
 
     def begin(self, now: int) -> None:
         self.rejection = ""
-        if self._node.birth is not None:
+        if self._node.bootstrap is not None:
             self.done = True  # There is no cluster to leave.
         else:
             self.next_check_at, self._asked_leader = now, None

@@ -60,7 +60,7 @@ class Maintenance:
         """
         if now >= self.next_check_at:
             self.next_check_at = now + self._timing.compact_us
-            if self._node.log.dispensable_now(self._limits):
+            if self._node.log.should_compact(self._limits):
                 return True
         return machine.checkpoint_due
 
@@ -72,7 +72,7 @@ class Maintenance:
 
     def on_pull(self, receiver: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
         """Handle another server's request for a snapshot chunk."""
-        if self._node.birth is not None:
+        if self._node.bootstrap is not None:
             return
         base = self._node.log.base.index
         part = self.sender.on_pull(receiver, pull, base=base, applied=applied, now=now)
@@ -85,14 +85,14 @@ class Maintenance:
         if not self._node.may_fetch_snapshot:
             return  # The leader will report again that this server is behind.
         if self.fetch.source is None:
-            self._node.tell(f"requesting a snapshot from {self._node.name_of(source)}")
+            self._node.log_message(f"requesting a snapshot from {self._node.name_of(source)}")
         self.fetch.want(source, self._node.commit, now)
 
     def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> None:
         """Handle a received snapshot chunk."""
         problem = self.fetch.on_part(source, part, now)
         if problem:
-            self._node.tell(f"{self._node.name_of(source)} {problem}", "error")
+            self._node.log_message(f"{self._node.name_of(source)} {problem}", "error")
 
     def on_deadline(self, now: int) -> None:
         self.sender.on_deadline(now)

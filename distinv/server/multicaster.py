@@ -24,10 +24,10 @@ from distinv.multicast.api import (
     Acknowledged,
     Deliver,
     Group,
+    LogMessage,
     Multicast,
     MulticastAction,
     OnlyLinks,
-    Tell,
     Unicast,
 )
 from distinv.transport.api import Address
@@ -58,7 +58,7 @@ class Multicaster:
         limits: Limits,
         deliver: Callable[[NodeId, Append, int], None],
         reset_links: Callable[[int], None],
-        log: Callable[[events.Tell], None],
+        log: Callable[[events.LogMessage], None],
     ) -> None:
         self.strategy: Multicast | None = None if isinstance(strategy, OnlyLinks) else strategy
         """The strategy, or None to send over the links.
@@ -154,7 +154,7 @@ class Multicaster:
         elif isinstance(action, Group):
             valid = self._fits(action.body)
         else:
-            valid = isinstance(action, Tell) and action.level in _LEVELS
+            valid = isinstance(action, LogMessage) and action.level in _LEVELS
         if not valid:
             raise TypeError(
                 f"the strategy returned {action!r:.200}, which is not a multicast action"
@@ -181,7 +181,7 @@ class Multicaster:
             elif isinstance(action, Deliver):
                 self._deliver_body(action.source, action.body, now)
             else:
-                self._log(events.Tell(action.level, action.text))
+                self._log(events.LogMessage(action.level, action.text))
 
     def _deliver_body(self, source: NodeId, body: bytes, now: int) -> None:
         """Deliver a multicast body if it is an `Append`, the only message allowed on this path."""
@@ -202,7 +202,7 @@ class Multicaster:
             f"the multicast strategy {name} failed and has been disabled: {error!r}. This server "
             "will send over its links instead until it is restarted"
         )
-        self._log(events.Tell("error", text, error))
+        self._log(events.LogMessage("error", text, error))
         self._reset_links(now)
 
 

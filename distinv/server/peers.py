@@ -93,7 +93,7 @@ class Peers:
         if isinstance(event, PeerSeen):
             self.announcer.server_list.changed()
             if protocol := self._endpoint.protocol_of(event.peer):
-                self._step(events.ProtocolHeard(event.peer, protocol), now)
+                self._step(events.ProtocolReported(event.peer, protocol), now)
         elif isinstance(event, DuplicateSeen):
             probe = self.duplicates.on_own_id_seen(event.address, now)
             if probe is not None:
@@ -112,7 +112,7 @@ class Peers:
         # process.
         proved = self._endpoint.protocol_of(incoming.peer)
         protocol, name = proved or message.newest_protocol, message.server_name
-        self._step(events.ProtocolHeard(incoming.peer, protocol, name, bool(proved)), now)
+        self._step(events.ProtocolReported(incoming.peer, protocol, name, bool(proved)), now)
         self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
 
     def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:

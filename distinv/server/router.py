@@ -88,7 +88,7 @@ class Router:
         """Pass a message to the node. Most messages between servers take this route."""
         if not incoming.fresh or incoming.peer in self.peers.other_limits.servers:
             return
-        if self.context.node.birth is None or self._participates(incoming, type(message)):
+        if self.context.node.bootstrap is None or self._participates(incoming, type(message)):
             self.context.step(events.Received(incoming.peer, message), now)
             if self.multicaster.wants_acks and type(message) is messages.AppendAck:
                 self.multicaster.on_ack(incoming.peer, message, now)
@@ -136,7 +136,7 @@ class Router:
         An uninitialized server participates only in the cluster that it has accepted or wants to
         join.
         """
-        birth = self.context.node.birth
+        birth = self.context.node.bootstrap
         if birth is None or kind in (messages.BootstrapOffer, messages.BootstrapReply):
             return True
         return incoming.cluster_id != 0 and incoming.cluster_id == birth.cluster_id

@@ -130,7 +130,7 @@ class ServerList:
         self.is_changed = False
         newcomers, self._newcomers = self._newcomers, []
         node = self._node
-        if node.birth is not None:
+        if node.bootstrap is not None:
             return  # There is no list yet. Once there is, all clients receive it.
         infos = self.servers()
         # Clients are not directed to a leader until it is serving.
@@ -164,8 +164,8 @@ class ServerList:
     def role(self) -> str:
         """Return this server's role for `ServerStatus`. A follower without a vote is a learner."""
         node = self._node
-        learns = node.birth is None and node.standing is ServerState.FOLLOWER
-        return "learner" if learns and node.self_id not in self._voters() else node.standing.value
+        learns = node.bootstrap is None and node.state is ServerState.FOLLOWER
+        return "learner" if learns and node.self_id not in self._voters() else node.state.value
 
     def servers(self) -> tuple[ServerInfo, ...]:
         """Return all known servers of the cluster, sorted by id."""

@@ -100,7 +100,7 @@ class Relay(Sequencer):
     def __init__(self, settings: LogSettings, startup: Startup) -> None:
         super().__init__(startup)
         timing, limits, now, boot = self.timing, self.limits, self.now, startup.boot
-        self.touch()  # A cluster on a shared log never dissolves in favor of a duplicate.
+        self.mark_used()  # A cluster on a shared log never dissolves in favor of a duplicate.
         self.commit = self.log.last_index
         self.leader_ballot = _BALLOT
         self.settings = settings
@@ -189,7 +189,7 @@ class Relay(Sequencer):
     # --- interface for the rest of the server -----------------------------------------------------
 
     @property
-    def standing(self) -> events.ServerState:
+    def state(self) -> events.ServerState:
         return events.ServerState.RELAY if self.serving else events.ServerState.WAITING
 
     @property
@@ -199,7 +199,7 @@ class Relay(Sequencer):
         return min([self.protocol, *[each.newest_protocol for each in others]])
 
     @property
-    def may_change_agreement(self) -> bool:
+    def may_change_settings(self) -> bool:
         """Whether this relay has had time to see all its peers, and they all share its limits."""
         since, others = self._working_since, self.members.alive(self.time_us)
         if since is None or self.now - since < self.members.silence_us:
@@ -261,7 +261,7 @@ class Relay(Sequencer):
             return
         if self.applied >= self._serve_from and not (self._pending and self._pending.batch):
             self.serving, self.leader = True, self.self_id
-            self.tell(f"serving from entry {self.applied} of {self.settings.label}")
+            self.log_message(f"serving from entry {self.applied} of {self.settings.label}")
             self.emit(events.DropSubmissions())
             self.emit(events.LeaderChanged(self.self_id, _BALLOT, True))
 
@@ -281,7 +281,7 @@ class Relay(Sequencer):
         if self._lost:
             return
         if self._log_throttle.allows(problem, self.now) or not self.problem:
-            self.tell(f"cannot use {self.settings.label}, retrying: {problem}", "warning")
+            self.log_message(f"cannot use {self.settings.label}, retrying: {problem}", "warning")
         self.problem, self._working_since = problem, None
         if self._pending is None:  # Otherwise an empty record would delay the first commands.
             self._announce_at = self.now
@@ -299,7 +299,9 @@ class Relay(Sequencer):
             if self._working_since is not None:
                 self._on_problem("timed out waiting to read back an appended record")
         if self.serving and self.stalled:
-            self.tell("not accepting requests until a stalled disk write finishes", "warning")
+            self.log_message(
+                "not accepting requests until a stalled disk write finishes", "warning"
+            )
             self._stop_serving()
         if self.now >= self._snapshot_at:
             self._snapshot_at = self.now + self.timing.compact_us
@@ -317,9 +319,9 @@ class Relay(Sequencer):
 
     def _on_read(self, event: events.Read) -> None:
         if self.serving:
-            self._reads.append(event.ticket)
+            self._reads.append(event.request_id)
         else:
-            self.emit(events.ReadFailed((event.ticket,), "no_leader"))
+            self.emit(events.ReadFailed((event.request_id,), "no_leader"))
 
     def _on_tick(self, event: events.Tick) -> None:
         """Append a record for a due timer.
@@ -436,7 +438,7 @@ class Relay(Sequencer):
         self._appending = None
         self._batch_bytes_max = len(pending.batch) - event.excess_bytes
         if self._log_throttle.allows("too large", self.now):
-            self.tell(f"{self.settings.label} rejected a record: {event.problem}", "warning")
+            self.log_message(f"{self.settings.label} rejected a record: {event.problem}", "warning")
         if pending.sends > 1:
             self._fence(pending)
             return
@@ -494,7 +496,7 @@ class Relay(Sequencer):
             )
         if not self.cluster_id:
             self.cluster_id = header.cluster_id
-            self.emit(events.Born(header.cluster_id))
+            self.emit(events.Bootstrapped(header.cluster_id))
         if not self.commit:
             self.needs_snapshot = header.restored
             if not header.restored:
@@ -512,7 +514,7 @@ class Relay(Sequencer):
     def _on_warnings(self, event: log_events.SettingsChecked) -> None:
         for warning in event.warnings:
             if warning not in self.warnings:
-                self.tell(warning, "warning")
+                self.log_message(warning, "warning")
         self.warnings = event.warnings
 
     def _on_disconnected(self, event: log_events.Disconnected) -> None:
@@ -525,7 +527,7 @@ class Relay(Sequencer):
             if self._lost:
                 return
             if ahead > 1:
-                self.tell(
+                self.log_message(
                     f"a snapshot is needed, because the log is trimmed up to record {record.number}"
                 )
                 self.needs_snapshot, self._connected, self._working_since = True, False, None
@@ -548,7 +550,7 @@ class Relay(Sequencer):
         envelope = records.decode_envelope_untrusted(record.payload)
         if envelope is None or envelope.cluster_id != self.cluster_id:
             if self._log_throttle.allows("foreign", self.now):
-                self.tell(
+                self.log_message(
                     f"skipping record {record.number}, which this cluster did not write", "warning"
                 )
             self._add(records.entry_of(record, None, log.last, log.last_time_us, term))
@@ -577,7 +579,7 @@ class Relay(Sequencer):
         skew_us = self.timing.max_clock_skew_us
         possible = envelope.latest_us - 2 * skew_us <= record.time_us <= self.clock_us + skew_us
         if not possible and self._log_throttle.allows("clock", self.now):
-            self.tell(
+            self.log_message(
                 "this server's clock differs from the log service's; synchronize both with NTP",
                 "error",
             )
@@ -598,7 +600,7 @@ class Relay(Sequencer):
 
     def _add(self, entry: Entry) -> None:
         self.log.append(entry)
-        self.log_time.saw(entry.time_us, self.now)
+        self.log_time.observe(entry.time_us, self.now)
         self.record(EntryRecord(entry))
         self.commit = entry.index
         self._bytes_since_snapshot += len(entry.payload)
@@ -606,7 +608,7 @@ class Relay(Sequencer):
     def _on_lost(self, evidence: str) -> None:
         """Append an alarm record and then stop, since peers may be unable to detect the loss."""
         self._lost, self.problem = evidence, f"the log has lost records: {evidence}"
-        self.tell(f"{self.problem}; notifying the other servers, then stopping", "error")
+        self.log_message(f"{self.problem}; notifying the other servers, then stopping", "error")
         self._working_since = None
         self._stop_serving()
         self._pending = self._next_record()
@@ -624,13 +626,13 @@ class Relay(Sequencer):
     # --- the journal and the store ----------------------------------------------------------------
 
     def _on_persisted(self, event: events.Persisted) -> None:
-        self.durability.persisted(event.ticket, self.now)
+        self.durability.persisted(event.write_id, self.now)
         self._commit_durable()
 
     def _commit_durable(self) -> None:
-        if self.durability.durable_index > self.commit_told:
-            self.commit_told = self.durability.durable_index
-            self.emit(events.Committed(self.commit_told))
+        if self.durability.durable_index > self.commit_emitted:
+            self.commit_emitted = self.durability.durable_index
+            self.emit(events.Committed(self.commit_emitted))
 
     def _on_applied(self, event: events.EntryApplied) -> None:
         self.applied = event.index
@@ -643,12 +645,12 @@ class Relay(Sequencer):
     def _on_installed(self, event: events.Installed) -> None:
         index = event.base.position.index
         self.record(event.base)
-        self.snapshot_ticket = self.durability.open_ticket
+        self.snapshot_write_id = self.durability.next_write_id
         self.log.install(event.base)
         self.durability.installed(index)
-        self.commit = self.commit_told = self.applied = index
+        self.commit = self.commit_emitted = self.applied = index
         self.needs_snapshot = False
-        self.tell(f"continuing from a snapshot at entry {index}")
+        self.log_message(f"continuing from a snapshot at entry {index}")
 
     def _on_snapshot_differs(self, event: log_events.SnapshotDiffers) -> None:
         if not self._lost:
@@ -673,10 +675,10 @@ class Relay(Sequencer):
     def _on_saved(self, event: log_events.SnapshotSaved) -> None:
         self._saving = False
         if event.head is None:
-            self.tell(f"cannot save a snapshot, will retry: {event.problem}", "warning")
+            self.log_message(f"cannot save a snapshot, will retry: {event.problem}", "warning")
         else:
             self._snapshot = event.head
-            self.tell(f"the log has a snapshot at entry {event.head.position.index}")
+            self.log_message(f"the log has a snapshot at entry {event.head.position.index}")
 
     # --- requests that apply only to the built-in log ---------------------------------------------
 
@@ -685,12 +687,12 @@ class Relay(Sequencer):
             "a cluster on a shared log has no voters or leader; just start or stop servers as "
             "needed"
         )
-        self.emit(events.RequestAnswered(event.ticket, False, reason))
+        self.emit(events.AdminResult(event.request_id, False, reason))
 
     def _on_received(self, event: events.Received) -> None:
         if isinstance(event.message, Join) and self._log_throttle.allows(event.source, self.now):
             name = event.message.server_name
-            self.tell(f"{name} cannot join because it was started without --log", "error")
+            self.log_message(f"{name} cannot join because it was started without --log", "error")
 
 
 _EVENTS: dict[type, Callable[[Relay, Any], None]] = {

@@ -217,7 +217,7 @@ class LogWorker:
         if not await upload.publish():
             return events.SnapshotSaved(None, "some of the snapshot's chunks are missing")
         limits = self._limits
-        oldest = self._relay.log.dispensable(limits.log_keep_entries, limits.log_keep_bytes)
+        oldest = self._relay.log.compactable_index(limits.log_keep_entries, limits.log_keep_bytes)
         await log.trim(max(1, min(number, oldest - head.voters_index)))
         await snapshots.remove_earlier(log, head)
         return events.SnapshotSaved(head)

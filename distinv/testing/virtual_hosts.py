@@ -10,7 +10,7 @@ from typing import Any
 
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
-from distinv.core.events import Tell
+from distinv.core.events import LogMessage
 from distinv.election.api import ElectionFactory
 from distinv.election.bully import Bully
 from distinv.election.ring import Ring
@@ -66,7 +66,7 @@ class Server(Host):
         """Time that a write takes to become durable."""
         self.skew_us = 0
         """Error of the wall clock."""
-        self.lines: list[Tell] = []
+        self.lines: list[LogMessage] = []
         self.starts = 0
         self.storage = MemoryStorage()
         self._store: Snapshot | None = None
@@ -155,7 +155,7 @@ class Server(Host):
         if turn.write is not None:
             staged = self.storage.stage(turn.write.records)
             self._durable_at = max(self._durable_at, now + self.sync_us)
-            network.at(self._durable_at, self._later(self._persist, staged, turn.write.ticket))
+            network.at(self._durable_at, self._later(self._persist, staged, turn.write.write_id))
         for job in turn.jobs:
             self._run_job(job)
         if turn.snapshot is not None:

@@ -15,7 +15,7 @@ from typing import Any
 from attrs import Factory, define, frozen
 
 from distinv.config import Limits, Timing
-from distinv.core.birth import (
+from distinv.core.bootstrap import (
     Bootstrap,
     BootstrapAction,
     LogMessage,
@@ -87,10 +87,10 @@ class Server:
     disk: Disk = Factory(Disk)
     alive: bool = False
     life: int = 0
-    birth: Bootstrap | None = None
+    bootstrap: Bootstrap | None = None
     member: VoterSet | None = None
     """The cluster that the server belongs to, even if that is not durable yet."""
-    ticket: int = 0
+    write_id: int = 0
     """Id of this turn's write."""
     durable: int = 0
     bootstrap_write_id: int = 0
@@ -139,9 +139,9 @@ class BootstrapHarness(EventQueue):
             return
         server.alive = True
         server.life += 1
-        server.ticket, server.durable, server.bootstrap_write_id = 1, 0, 0
+        server.write_id, server.durable, server.bootstrap_write_id = 1, 0, 0
         server.member = server.disk.log
-        server.birth = None if server.member is not None else self._birth(server)
+        server.bootstrap = None if server.member is not None else self._birth(server)
         self._beacon(server, server.life)
         self._wake(server)
 
@@ -165,7 +165,7 @@ class BootstrapHarness(EventQueue):
         server.open.clear()
         server.writes.clear()
         server.held.clear()
-        server.alive, server.birth, server.member = False, None, None
+        server.alive, server.bootstrap, server.member = False, None, None
         self.after(self.random.randrange(CRASHED_US), self._start, server)
 
     def _maybe_crash(self, server: Server, life: int) -> None:
@@ -175,21 +175,25 @@ class BootstrapHarness(EventQueue):
     # --- turns --------------------------------------------------------------------------------
 
     def _wake(self, server: Server) -> None:
-        if server.birth is not None:
-            due = max(self.now, server.birth.deadline())
+        if server.bootstrap is not None:
+            due = max(self.now, server.bootstrap.deadline())
             self.at(due + self.random.randrange(200), self._on_time, server, server.life)
 
     def _on_time(self, server: Server, life: int) -> None:
-        if server.life != life or server.birth is None or server.birth.deadline() > self.now:
+        if (
+            server.life != life
+            or server.bootstrap is None
+            or server.bootstrap.deadline() > self.now
+        ):
             return
-        self._do(server, server.birth.on_deadline(self.now))
+        self._do(server, server.bootstrap.on_deadline(self.now))
         self._end_turn(server)
 
     def _do(self, server: Server, actions: list[BootstrapAction]) -> None:
         for action in actions:
             if isinstance(action, Persist):
                 server.open.append(action.record)
-                server.bootstrap_write_id = server.ticket
+                server.bootstrap_write_id = server.write_id
             elif isinstance(action, (SendResponse, SendOffer)):
                 server.held.append((self._last_ticket(server), action.to, action.message))
             elif isinstance(action, ProposalChosen):
@@ -204,7 +208,7 @@ class BootstrapHarness(EventQueue):
                     self.after(soon, self._maybe_crash, server, server.life)
 
     def _last_ticket(self, server: Server) -> int:
-        return server.ticket if server.open else server.ticket - 1
+        return server.write_id if server.open else server.write_id - 1
 
     def _start_cluster(self, server: Server, proposal: VoterSet) -> None:
         """Join a new cluster, checking that a majority accepted it durably and that no other
@@ -219,16 +223,16 @@ class BootstrapHarness(EventQueue):
         self._join(server, proposal)
 
     def _join(self, server: Server, cluster: VoterSet) -> None:
-        server.birth, server.member = None, cluster
+        server.bootstrap, server.member = None, cluster
         server.open += [cluster, BootstrapRecord(None, ())]
 
     def _end_turn(self, server: Server) -> None:
         if server.open:
-            server.writes.append((server.ticket, server.open[:]))
+            server.writes.append((server.write_id, server.open[:]))
             lasts = self.random.randrange(self.conditions.sync_us // 2, 3 * self.conditions.sync_us)
-            self.after(lasts, self._synced, server, server.life, server.ticket)
+            self.after(lasts, self._synced, server, server.life, server.write_id)
             server.open.clear()
-            server.ticket += 1
+            server.write_id += 1
             if not self.healed and self.random.random() < self.conditions.crash:
                 soon = self.random.randrange(2 * lasts)
                 self.after(soon, self._maybe_crash, server, server.life)
@@ -243,15 +247,15 @@ class BootstrapHarness(EventQueue):
                 self.rejected.add((server.node, message.cluster_id))
             self._send(server.node, to, message)
 
-    def _synced(self, server: Server, life: int, ticket: int) -> None:
+    def _synced(self, server: Server, life: int, write_id: int) -> None:
         if server.life != life or not server.alive:
             return
-        for _, records in [each for each in server.writes if each[0] <= ticket]:
+        for _, records in [each for each in server.writes if each[0] <= write_id]:
             self._write(server, records)
-        server.writes = [each for each in server.writes if each[0] > ticket]
-        server.durable = max(server.durable, ticket)
-        if server.birth is not None and server.bootstrap_write_id <= server.durable:
-            self._do(server, server.birth.on_durable())
+        server.writes = [each for each in server.writes if each[0] > write_id]
+        server.durable = max(server.durable, write_id)
+        if server.bootstrap is not None and server.bootstrap_write_id <= server.durable:
+            self._do(server, server.bootstrap.on_durable())
         self._end_turn(server)
 
     def _write(self, server: Server, records: list[BootstrapRecord | VoterSet]) -> None:
@@ -269,7 +273,7 @@ class BootstrapHarness(EventQueue):
         if server.life != life or not server.alive:
             return
         cluster_id = 0 if server.member is None else server.member.cluster_id
-        sees = () if server.birth is None else server.birth.sees
+        sees = () if server.bootstrap is None else server.bootstrap.sees
         beacon = Beacon(
             "shop", cluster_id, f"s{server.node}", 0, None, NO_BALLOT, 0, server.expect, sees
         )
@@ -295,28 +299,28 @@ class BootstrapHarness(EventQueue):
         server = self.servers[target]
         if not server.alive:
             return
-        birth = server.birth
+        bootstrap = server.bootstrap
         if isinstance(message, Beacon):
-            if birth is not None:
-                self._do(server, birth.on_beacon(source, message, self.now))
-                if message.cluster_id and birth.cluster_id == message.cluster_id:
+            if bootstrap is not None:
+                self._do(server, bootstrap.on_beacon(source, message, self.now))
+                if message.cluster_id and bootstrap.cluster_id == message.cluster_id:
                     self._send(target, source, message.cluster_id)  # Ask for the log.
         elif isinstance(message, int):
             if server.member is not None and server.member.cluster_id == message:
                 self._send(target, source, server.member)
         elif isinstance(message, VoterSet):
-            if birth is not None and birth.cluster_id == message.cluster_id:
+            if bootstrap is not None and bootstrap.cluster_id == message.cluster_id:
                 self._join(server, message)
         elif isinstance(message, BootstrapOffer):
             self._on_offer(server, source, message.proposal)
-        elif birth is not None:
+        elif bootstrap is not None:
             assert isinstance(message, BootstrapReply)
-            self._do(server, birth.on_response(source, message, self.now))
+            self._do(server, bootstrap.on_response(source, message, self.now))
         self._end_turn(server)
 
     def _on_offer(self, server: Server, source: NodeId, proposal: VoterSet) -> None:
-        if server.birth is not None:
-            self._do(server, server.birth.on_offer(source, proposal, self.now))
+        if server.bootstrap is not None:
+            self._do(server, server.bootstrap.on_offer(source, proposal, self.now))
         elif server.member is not None:
             same = proposal.cluster_id == server.member.cluster_id
             answer = BootstrapReply(proposal.cluster_id, same, None)

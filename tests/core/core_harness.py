@@ -236,9 +236,9 @@ class CoreCluster(EventQueue):
         target.heard_boots[source.id] = boots[0]
         if cluster_id and target.cluster_id and cluster_id != target.cluster_id:
             return
-        birth = target.node.birth
-        if birth is not None and not isinstance(message, (BootstrapOffer, BootstrapReply)):
-            belongs = cluster_id != 0 and cluster_id == birth.cluster_id
+        bootstrap = target.node.bootstrap
+        if bootstrap is not None and not isinstance(message, (BootstrapOffer, BootstrapReply)):
+            belongs = cluster_id != 0 and cluster_id == bootstrap.cluster_id
             if not belongs:
                 # As in the engine, an uninitialized server accepts messages only from its own
                 # cluster.
@@ -281,12 +281,12 @@ class CoreCluster(EventQueue):
             "shop",
             server.cluster_id,
             f"s{server.id}",
-            (node.leader or 0) if node.birth is None else 0,
+            (node.leader or 0) if node.bootstrap is None else 0,
             None,
             node.leader_ballot,
             node.log.last_index,
             server.expect,
-            () if node.birth is None else node.birth.sees,
+            () if node.bootstrap is None else node.bootstrap.sees,
         )
         for other in self.servers.values():
             if other is not server and not self.loss():

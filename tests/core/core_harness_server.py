@@ -57,7 +57,7 @@ class Server:
     ready: dict[int, int] = Factory(dict)
     """The read index of each read that may be served, by request id."""
     failed: list[int] = Factory(list)
-    responses: dict[int, events.RequestAnswered] = Factory(dict)
+    responses: dict[int, events.AdminResult] = Factory(dict)
     """Responses to admin requests, by request id."""
     log_lines: list[str] = Factory(list)
     probes: list[NodeId] = Factory(list)
@@ -157,8 +157,8 @@ class Server:
     def sync(self) -> None:
         """Complete all pending writes."""
         if self._staged:
-            ticket, stored, _ = self._staged[-1]
-            self._end_sync(self.boot, ticket, stored)
+            write_id, stored, _ = self._staged[-1]
+            self._end_sync(self.boot, write_id, stored)
 
     # --- turns --------------------------------------------------------------------------------
 
@@ -260,14 +260,16 @@ class Server:
             elif isinstance(effect, events.ReadReady):
                 self._reads_ready(effect)
             elif isinstance(effect, events.ReadFailed):
-                self.failed.extend(ticket for ticket in effect.tickets if ticket >= 0)
+                self.failed.extend(
+                    request_id for request_id in effect.request_ids if request_id >= 0
+                )
             elif isinstance(effect, events.NotAppended):
                 self.not_appended.extend(effect.commands)
-            elif isinstance(effect, events.RequestAnswered):
-                self.responses[effect.ticket] = effect
+            elif isinstance(effect, events.AdminResult):
+                self.responses[effect.request_id] = effect
             elif isinstance(effect, events.LeaderChanged):
                 self.serving_changes.append(effect)
-            elif isinstance(effect, events.Born):
+            elif isinstance(effect, events.Bootstrapped):
                 self.cluster_id = effect.cluster_id
                 self.cluster.checker.on_bootstrapped(self)
             elif isinstance(effect, events.MembersChanged):
@@ -281,7 +283,7 @@ class Server:
 
     def _write(self, write: events.Write) -> None:
         stored = self.storage.stage(write.records)
-        self._staged.append((write.ticket, stored, write.records))
+        self._staged.append((write.write_id, stored, write.records))
         self._start_sync()
 
     def _send_entries(self, effect: events.SendEntries) -> None:
@@ -305,44 +307,46 @@ class Server:
     def _start_sync(self) -> None:
         if not self._syncing and not self.stalled:
             self._syncing = True
-            ticket, stored, _ = self._staged[-1]
-            self.cluster.after(self.sync_us, self._end_sync, self.boot, ticket, stored)
+            write_id, stored, _ = self._staged[-1]
+            self.cluster.after(self.sync_us, self._end_sync, self.boot, write_id, stored)
 
-    def _end_sync(self, boot: int, ticket: int, stored: int) -> None:
+    def _end_sync(self, boot: int, write_id: int, stored: int) -> None:
         if boot != self.boot or not self.alive:
             return
         self.storage.make_durable(stored)
         self.cluster.checker.on_durable(self)
-        while self._staged and self._staged[0][0] <= ticket:
+        while self._staged and self._staged[0][0] <= write_id:
             self.cluster.checker.on_written(self, self._staged.popleft()[2])
         self._syncing = False
         if self._staged:
             self._start_sync()
-        self.deliver(events.Persisted(ticket))
+        self.deliver(events.Persisted(write_id))
 
     # --- clients ------------------------------------------------------------------------------
 
     def submit(self, *numbers: int) -> None:
         self.turn(*(events.Submit((command(number),)) for number in numbers))
 
-    def transfer(self, ticket: int, target: int | None) -> None:
+    def transfer(self, request_id: int, target: int | None) -> None:
         """Request a leadership transfer to `target`, or to the best successor if it is None."""
-        self.turn(events.TransferLeadership(None if target is None else NodeId(target), ticket))
+        self.turn(events.TransferLeadership(None if target is None else NodeId(target), request_id))
 
-    def change_vote(self, ticket: int, server: int, *, votes: bool, confirmed: bool = True) -> None:
+    def change_vote(
+        self, request_id: int, server: int, *, votes: bool, confirmed: bool = True
+    ) -> None:
         """Request that `server` be added to the voter set or removed from it."""
-        self.turn(events.VoteChange(ticket, NodeId(server), votes, confirmed=confirmed))
+        self.turn(events.VoteChange(request_id, NodeId(server), votes, confirmed=confirmed))
 
-    def read(self, ticket: int) -> None:
+    def read(self, request_id: int) -> None:
         """Start a linearizable read, which must see every entry that any server has applied."""
-        self._floors[ticket] = len(self.history)
-        self.turn(events.Read(ticket))
+        self._floors[request_id] = len(self.history)
+        self.turn(events.Read(request_id))
 
     def _reads_ready(self, effect: events.ReadReady) -> None:
-        for ticket in effect.tickets:
-            assert ticket not in self.ready, f"read {ticket} got two responses"
-            assert effect.index >= self._floors[ticket], "stale read"
-            self.ready[ticket] = effect.index
+        for request_id in effect.request_ids:
+            assert request_id not in self.ready, f"read {request_id} got two responses"
+            assert effect.index >= self._floors[request_id], "stale read"
+            self.ready[request_id] = effect.index
 
     @property
     def history(self) -> list[Entry]:

@@ -546,5 +546,5 @@ def test_leader_counts_a_late_promise_only_for_its_own_ballot() -> None:
 
 def test_node_inherits_the_sequencer_defaults() -> None:
     node = CoreCluster().elect(1).node
-    assert node.may_change_agreement
+    assert node.may_change_settings
     assert node.log_status() is None

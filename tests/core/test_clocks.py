@@ -187,7 +187,7 @@ def test_clock_jump_is_accepted_once_it_persists() -> None:
     found = wall_clock()
     assert found.read(EPOCH + HOUR, 1)
     assert not found.read(EPOCH + HOUR, SETTLED_US), "a jump is reported only once"
-    assert (found.offset_us, found.shown_us) == (EPOCH, EPOCH + HOUR)
+    assert (found.offset_us, found.raw_us) == (EPOCH, EPOCH + HOUR)
     found.read(EPOCH + HOUR, SETTLED_US + 1)
     assert found.offset_us == EPOCH + HOUR
 
@@ -211,7 +211,7 @@ def test_small_clock_adjustment_is_accepted_immediately() -> None:
     found = wall_clock()
     for number in range(1, 10):
         assert not found.read(EPOCH + number * SKEW, number)
-    assert found.offset_us == found.shown_us == EPOCH + 9 * SKEW
+    assert found.offset_us == found.raw_us == EPOCH + 9 * SKEW
 
 
 def test_suspension_of_the_machine_is_not_a_clock_jump() -> None:
@@ -234,11 +234,11 @@ def test_suspension_does_not_restart_the_wait_for_a_clock_jump() -> None:
 def test_log_time_when_is_the_inverse_of_at() -> None:
     found = LogTime()
     assert found.at(5) == 0, "the log has no timestamp yet"
-    found.saw(EPOCH, 1_000)
+    found.observe(EPOCH, 1_000)
     for due_us in range(EPOCH + 1, EPOCH + 100):
         at = found.when(due_us)
         assert found.at(at - 1) < due_us <= found.at(at)
-    found.saw(EPOCH + 1, 11_000)
+    found.observe(EPOCH + 1, 11_000)
     assert found.at(11_000) == EPOCH + 9_000, "an old entry must not set log time back"
 
 

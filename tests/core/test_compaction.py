@@ -90,9 +90,9 @@ def test_new_learner_is_initialized_from_a_snapshot() -> None:
     leader.compact()
     cluster[2].start()
     assert cluster.run(10_000, lambda: cluster[2].fetches != [])
-    assert cluster[2].node.birth is not None
+    assert cluster[2].node.bootstrap is not None
     cluster[2].install(leader)
-    assert cluster[2].node.birth is None
+    assert cluster[2].node.bootstrap is None
     assert cluster[2].cluster_id == leader.cluster_id
     leader.submit(99)
     cluster.settle()
@@ -267,7 +267,7 @@ def test_pending_write_does_not_lower_durable_index_below_a_snapshot() -> None:
     write = durability.take_write(3, 0)
     assert write is not None
     durability.installed(9)
-    durability.persisted(write.ticket, 1 * MS)
+    durability.persisted(write.write_id, 1 * MS)
     assert durability.durable_index == 9
 
 
@@ -281,5 +281,5 @@ def test_no_snapshot_is_fetched_until_the_previous_one_is_journaled() -> None:
     node.step(Installed(BaseRecord(position, 0, 1, NO_BALLOT, voter_set((1, 2, 3)))), node.now)
     write = node.durability.take_write(node.log.last_index, node.now)
     assert not node.may_fetch_snapshot
-    node.durability.persisted(write.ticket, node.now)
+    node.durability.persisted(write.write_id, node.now)
     assert node.may_fetch_snapshot

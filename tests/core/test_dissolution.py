@@ -7,12 +7,12 @@ from random import Random
 import pytest
 from attrs import evolve
 from core_harness import CLUSTER_ID, MS, CoreCluster, Server, command, voter_set
-from test_changes import QUICK, running_cluster
+from test_reconfiguration import QUICK, running_cluster
 
 from distinv.config import Limits, Timing
 from distinv.core import events
-from distinv.core.birth import Bootstrap
-from distinv.core.dissolution import gives_way_to, may_give_way
+from distinv.core.bootstrap import Bootstrap
+from distinv.core.dissolution import may_dissolve, successor_cluster
 from distinv.entry import (
     KIND_SINCE,
     NO_BALLOT,
@@ -31,7 +31,7 @@ LOWER, HIGHER = CLUSTER_ID - 1, CLUSTER_ID + 1
 
 
 def meet(server: Server, cluster_id: int = HIGHER, *, has_client_data: bool = True) -> None:
-    server.turn(events.OtherClusterMet(cluster_id, "theirs", has_client_data))
+    server.turn(events.OtherClusterFound(cluster_id, "theirs", has_client_data))
 
 
 def kinds(server: Server) -> list[int]:
@@ -42,7 +42,7 @@ def kinds(server: Server) -> list[int]:
 
 
 def is_over(cluster: CoreCluster, *ids: int) -> bool:
-    return all(gives_way_to(cluster[id].node) is not None for id in ids)
+    return all(successor_cluster(cluster[id].node) is not None for id in ids)
 
 
 def settled(count: int = 3) -> tuple[CoreCluster, Server]:
@@ -61,7 +61,7 @@ def test_unused_cluster_yields_to_a_cluster_with_client_data() -> None:
     assert cluster.run(2_000, lambda: is_over(cluster, 1, 2, 3))
     for server in cluster.servers.values():
         assert kinds(server)[-1] == EntryKind.DISSOLVED
-        assert gives_way_to(server.node) == Successor(HIGHER, "theirs")
+        assert successor_cluster(server.node) == Successor(HIGHER, "theirs")
     assert any("dissolving this cluster" in text for text in leader.log_lines)
 
 
@@ -121,7 +121,7 @@ def test_server_that_held_a_truncated_command_does_not_dissolve() -> None:
     ]
     leader = cluster.elect(1)
     meet(leader)
-    assert not may_give_way(leader.node)
+    assert not may_dissolve(leader.node)
     assert EntryKind.DISSOLVED not in kinds(leader)
 
 
@@ -144,7 +144,7 @@ def test_queued_command_prevents_dissolution() -> None:
     leader = cluster.elect(1)
     cluster.settle()
     leader.step(events.Submit((command(5),)))
-    leader.step(events.OtherClusterMet(HIGHER, "theirs", True))
+    leader.step(events.OtherClusterFound(HIGHER, "theirs", True))
     leader.turn()
     cluster.settle()
     assert cluster.numbers() == [5]
@@ -198,7 +198,7 @@ def test_dissolution_entry_of_an_isolated_leader_is_truncated() -> None:
     cluster.heal()
     cluster.settle()
     assert leader.node.log.dissolved is None
-    assert gives_way_to(leader.node) is None
+    assert successor_cluster(leader.node) is None
     assert cluster.numbers() == [1]
 
 
@@ -211,7 +211,7 @@ def test_new_leader_completes_a_dissolution() -> None:
     leader.crash()
     cluster.heal()
     assert cluster[2].node.log.dissolved is not None
-    assert gives_way_to(cluster[2].node) is None
+    assert successor_cluster(cluster[2].node) is None
     held = cluster.hold(lambda message: isinstance(message, (AppendAck, HeartbeatAck)))
     cluster[2].node.become_candidate("requested by the test", cluster[2].node.leader_ballot)
     cluster[2].turn()
@@ -283,42 +283,42 @@ def blank(*, joins: int = 0, accepted: int = 0) -> Bootstrap:
     )
 
 
-def heard(birth: Bootstrap, now: int) -> None:
+def heard(bootstrap: Bootstrap, now: int) -> None:
     """Deliver beacons from the two other expected servers."""
     for node in (2, 3):
-        birth.on_beacon(
+        bootstrap.on_beacon(
             NodeId(node), Beacon("shop", 0, f"s{node}", 0, None, NO_BALLOT, 0, 3, ()), now
         )
 
 
 def test_server_with_a_cluster_to_join_does_not_propose() -> None:
-    birth = blank(joins=HIGHER)
-    assert birth.cluster_id == HIGHER
-    heard(birth, 0)
+    bootstrap = blank(joins=HIGHER)
+    assert bootstrap.cluster_id == HIGHER
+    heard(bootstrap, 0)
     for now in range(0, 60_000 * MS, 50 * MS):
-        birth.on_deadline(now)
-    assert birth.accepted is None
+        bootstrap.on_deadline(now)
+    assert bootstrap.accepted is None
 
 
 def test_server_stops_waiting_for_a_dissolved_cluster() -> None:
-    birth = blank(joins=HIGHER)
-    assert birth.on_dissolved(LOWER, 0) == []
-    assert birth.on_dissolved(HIGHER, 0) != []
-    assert birth.cluster_id == 0
-    assert birth.on_dissolved(HIGHER, 0) == []
-    heard(birth, 0)
+    bootstrap = blank(joins=HIGHER)
+    assert bootstrap.on_dissolved(LOWER, 0) == []
+    assert bootstrap.on_dissolved(HIGHER, 0) != []
+    assert bootstrap.cluster_id == 0
+    assert bootstrap.on_dissolved(HIGHER, 0) == []
+    heard(bootstrap, 0)
     for now in range(0, 5_000 * MS, 50 * MS):
-        birth.on_deadline(now)
-    assert birth.accepted is not None
+        bootstrap.on_deadline(now)
+    assert bootstrap.accepted is not None
 
 
 def test_accepted_proposal_of_a_dissolved_cluster_is_abandoned() -> None:
-    birth = blank(accepted=HIGHER, joins=LOWER)
-    assert birth.cluster_id == HIGHER
-    assert birth.on_dissolved(LOWER, 0) == []
-    assert birth.on_dissolved(HIGHER, 0) != []
-    assert birth.accepted is None
-    assert birth.record().refused == (HIGHER,)
+    bootstrap = blank(accepted=HIGHER, joins=LOWER)
+    assert bootstrap.cluster_id == HIGHER
+    assert bootstrap.on_dissolved(LOWER, 0) == []
+    assert bootstrap.on_dissolved(HIGHER, 0) != []
+    assert bootstrap.accepted is None
+    assert bootstrap.record().refused == (HIGHER,)
 
 
 def test_cluster_gone_affects_only_uninitialized_servers() -> None:

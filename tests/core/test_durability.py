@@ -9,15 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from distinv.core.durability import Durability
-from distinv.core.events import Tell, Write
+from distinv.core.events import LogMessage, Write
 from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.storage.api import EntryRecord, PromiseRecord, Record, TruncateRecord
 
 A_PROMISE = PromiseRecord(Ballot(1, NodeId(1)))
 
 
-def an_effect(number: int) -> Tell:
-    return Tell("info", str(number))
+def an_effect(number: int) -> LogMessage:
+    return LogMessage("info", str(number))
 
 
 class Bench:
@@ -30,7 +30,7 @@ class Bench:
         self.writes: list[Write] = []
         self.recorded = self.on_disk = 0
         """Number of records created, and number of records that are durable."""
-        self.held: list[tuple[int, Tell]] = []
+        self.held: list[tuple[int, LogMessage]] = []
         self.term = 0
 
     def do(self, kind: str, number: int) -> None:
@@ -93,7 +93,7 @@ class Bench:
                     self.disk.append(record.entry)
                 elif isinstance(record, TruncateRecord):
                     del self.disk[record.index :]
-        released = self.durability.persisted(done[-1].ticket, now=0)
+        released = self.durability.persisted(done[-1].write_id, now=0)
         due = [effect for records, effect in self.held if records <= self.on_disk]
         assert released == due, "released too early, too late, or out of order"
         self.held = [each for each in self.held if each[0] > self.on_disk]
@@ -124,9 +124,9 @@ def test_late_sync_does_not_cover_entries_replaced_by_truncation() -> None:
     second = durability.take_write(5, now=0)
     assert first is not None
     assert second is not None
-    durability.persisted(first.ticket, now=0)
+    durability.persisted(first.write_id, now=0)
     assert durability.durable_index == 2
-    durability.persisted(second.ticket, now=0)
+    durability.persisted(second.write_id, now=0)
     assert durability.durable_index == 5
 
 
@@ -134,13 +134,13 @@ def test_write_duration_excludes_time_spent_in_the_queue() -> None:
     """Counting the wait for earlier writes would make a slow disk look dead."""
     durability = Durability(0, 10_000_000)
     assert durability.oldest_write_us(1_000) == 0
-    tickets: list[Any] = []
+    request_ids: list[Any] = []
     for now in (1_000, 2_000):
         durability.record(A_PROMISE)
-        tickets.append(durability.take_write(0, now))
+        request_ids.append(durability.take_write(0, now))
     assert durability.writing == 2
     assert durability.oldest_write_us(5_000) == 4_000
-    durability.persisted(tickets[0].ticket, now=4_500)
+    durability.persisted(request_ids[0].write_id, now=4_500)
     assert durability.oldest_write_us(5_000) == 500
     durability.discount_pause(300, 5_000)
     assert durability.oldest_write_us(5_000) == 200, (
@@ -148,7 +148,7 @@ def test_write_duration_excludes_time_spent_in_the_queue() -> None:
     )
     durability.discount_pause(300, 5_000)
     assert durability.oldest_write_us(5_000) == 0
-    durability.persisted(tickets[1].ticket, now=5_000)
+    durability.persisted(request_ids[1].write_id, now=5_000)
     assert durability.oldest_write_us(6_000) == 0
     assert durability.take_write(0, 5_000) is None, "nothing to write"
     assert A_PROMISE.ballot > NO_BALLOT

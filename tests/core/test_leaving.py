@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from core_harness import MS, CoreCluster, Server
 from sweeps import sweep
-from test_changes import running_cluster, voters_of
-from test_changes_under_load import repeat_every, write_as_clients_do
+from test_reconfiguration import running_cluster, voters_of
+from test_reconfiguration_under_load import repeat_every, write_as_clients_do
 
 from distinv.config import Timing
 from distinv.core import events
@@ -24,15 +24,15 @@ def leave(cluster: CoreCluster, id: int, after_ms: int = 0) -> None:
     waits_for: list[tuple[Server, int]] = []
 
     def check() -> None:
-        for leader, ticket in waits_for:
-            answer = leader.responses.get(ticket)
+        for leader, request_id in waits_for:
+            answer = leader.responses.get(request_id)
             if answer is not None and not answer.done:
                 leaving.on_rejected(answer.detail, answer.detail)
         waits_for[:] = [each for each in waits_for if each[1] not in each[0].responses]
         if leaving.on_deadline(cluster.now) is not None and server.alive:
-            leader, ticket = cluster[server.node.leader], cluster.now * 10 + id
-            waits_for.append((leader, ticket))
-            order = events.VoteChange(ticket, server.id, votes=False, stop=True)
+            leader, request_id = cluster[server.node.leader], cluster.now * 10 + id
+            waits_for.append((leader, request_id))
+            order = events.VoteChange(request_id, server.id, votes=False, stop=True)
             cluster.after(0 if leader is server else cluster.latency_us, leader.turn, order)
         cluster.after(10 * MS, check)
 

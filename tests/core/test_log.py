@@ -102,9 +102,9 @@ def test_log_is_bounded_in_entries_and_in_bytes(
     log, longest, compacted = log_from(log_of([1])), 0, 0
     for _ in range(200):
         log.append(entry_after(log.last, Ballot(2, NodeId(1)), bytes(payload_bytes)))
-        if log.dispensable_now(limits):
+        if log.should_compact(limits):
             log.compact(
-                log.base_at(log.dispensable(limits.log_keep_entries, limits.log_keep_bytes))
+                log.base_at(log.compactable_index(limits.log_keep_entries, limits.log_keep_bytes))
             )
             compacted += 1
             assert log.last_index - log.base.index == kept

@@ -301,9 +301,9 @@ def test_leader_with_a_dead_disk_steps_down_while_serving_reads(count: int, boun
     cluster.settle()
     leader.stalled = True
     leader.submit(1)
-    for ticket in range(bound_ms // 20 + 10):
+    for request_id in range(bound_ms // 20 + 10):
         if leader.leads:
-            leader.read(ticket)
+            leader.read(request_id)
         cluster.run(20)
     assert not leader.leads
 

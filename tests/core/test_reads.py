@@ -32,8 +32,8 @@ def test_read_that_arrives_during_a_round_waits_for_the_next_round() -> None:
 
 def test_one_round_serves_all_waiting_reads_at_the_highest_index() -> None:
     rounds = ReadRounds()
-    for ticket, commit in ((1, 5), (2, 5), (3, 9)):
-        rounds.add(ticket, commit)
+    for request_id, commit in ((1, 5), (2, 5), (3, 9)):
+        rounds.add(request_id, commit)
     assert rounds.next_round(0, GAP)
     assert rounds.confirm(SETS, {C: 1}, ME) == ((1, 2, 3), 9)
 
@@ -145,8 +145,8 @@ def test_slow_responses_still_serve_reads() -> None:
 
 def test_one_response_serves_thousands_of_reads_quickly() -> None:
     requests = ReadIndexRequests()
-    for ticket in range(20_000):
-        requests.add(ticket, 0)
+    for request_id in range(20_000):
+        requests.add(request_id, 0)
     number = requests.next_request(0, GAP)
     assert number is not None
     assert requests.on_response(number, 0) == tuple(range(20_000))

@@ -87,15 +87,15 @@ def test_sequencer_that_is_not_serving_rejects_requests(blank: Sequencer) -> Non
     assert isinstance(rejected, events.NotAppended)
     assert rejected.commands == commands
     (answer,) = blank.step(events.VoteChange(7, NodeId(2), votes=True), 1)
-    assert isinstance(answer, events.RequestAnswered)
-    assert (answer.ticket, answer.done) == (7, False)
+    assert isinstance(answer, events.AdminResult)
+    assert (answer.request_id, answer.done) == (7, False)
     assert blank.step(events.AppendNoop(), 1) == []
 
 
 def test_sequencer_is_identified_once_its_first_write_is_durable(blank: Sequencer) -> None:
     (write,) = [each for each in blank.step(events.EndTurn(), 1) if isinstance(each, events.Write)]
     assert not blank.identified
-    blank.step(events.Persisted(write.ticket), 2)
+    blank.step(events.Persisted(write.write_id), 2)
     assert blank.identified
 
 
@@ -112,5 +112,5 @@ def test_leader_has_no_log_service_and_may_change_cluster_settings() -> None:
     leader = CoreCluster().elect(1).node
     assert leader.log_status() is None
     assert Sequencer.holdouts(leader) == (), "the default, which a shared log uses"
-    assert leader.may_change_agreement
+    assert leader.may_change_settings
     assert Sequencer.protocol_confirmed.fget(leader), "the default"  # type: ignore[attr-defined]

@@ -281,11 +281,11 @@ def test_slowest_us_follows_recent_write_durations() -> None:
     lasted_ms = [5, 1_200, 10, 1_300, *[10] * 7, 60_000, 60_000]
     now = 0
     slowest = []
-    for ticket, each in enumerate(lasted_ms, start=1):
-        durability.record(PromiseRecord(Ballot(ticket, NodeId(1))))
+    for write_id, each in enumerate(lasted_ms, start=1):
+        durability.record(PromiseRecord(Ballot(write_id, NodeId(1))))
         durability.take_write(0, now)
         now += each * MS
-        durability.persisted(ticket, now)
+        durability.persisted(write_id, now)
         slowest.append(durability.slowest_us // MS)
     assert slowest == [5, 5, 10, *[1_200] * 6, *[10] * 4]
 

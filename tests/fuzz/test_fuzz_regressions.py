@@ -135,7 +135,7 @@ def test_pulled_entries_beyond_the_target_are_dropped() -> None:
     for host in list(scenario.net.hosts.values()):
         if isinstance(host, Server) and host is not scenario.victim:
             host.stop()
-    assert scenario.net.run(5_000_000, lambda: node.standing is ServerState.CANDIDATE)
+    assert scenario.net.run(5_000_000, lambda: node.state is ServerState.CANDIDATE)
     role: Any = node.role
     scenario.send(PreVoteReply(role._number, True, NO_BALLOT, 0), voter=True)
     scenario.turn()
@@ -212,15 +212,18 @@ def test_rejected_bootstrap_offers_are_bounded() -> None:
         for voter in (True, False):
             scenario.send(BootstrapReply(cluster, False, None), voter=voter)
         scenario.turn(500)
-    assert scenario.node.birth is not None
-    assert len(scenario.node.birth._refused) <= scenario.net.config.limits.bootstrap_rejections_max
+    assert scenario.node.bootstrap is not None
+    assert (
+        len(scenario.node.bootstrap._rejected)
+        <= scenario.net.config.limits.bootstrap_rejections_max
+    )
 
 
 def test_pending_read_index_requests_are_bounded() -> None:
     scenario = Scenario(LEADER)
     for number in range(2_000):
         scenario.send(ReadIndex(number))
-    assert len(scenario.node.role._questions) <= scenario.net.config.limits.pending_reads  # type: ignore[union-attr]
+    assert len(scenario.node.role._follower_reads) <= scenario.net.config.limits.pending_reads  # type: ignore[union-attr]
 
 
 def test_reads_with_unreachable_min_seq_expire_with_their_client() -> None:

@@ -18,7 +18,14 @@ from sweeps import sweep
 
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
-from distinv.multicast.api import Deliver, Group, MulticastAction, MulticastContext, Tell, Unicast
+from distinv.multicast.api import (
+    Deliver,
+    Group,
+    LogMessage,
+    MulticastAction,
+    MulticastContext,
+    Unicast,
+)
 from distinv.multicast.fanout import Fanout
 from distinv.multicast.frames import (
     ACK,
@@ -75,7 +82,7 @@ class Net(MulticastHarness):
             machine.check()
 
     def _count(self, source: NodeId, action: MulticastAction) -> None:
-        if isinstance(action, Tell):
+        if isinstance(action, LogMessage):
             self.out["tell"] += source == SENDER
         elif not isinstance(action, Deliver):
             frame = parse_frame_untrusted(action.body)
@@ -326,7 +333,7 @@ def test_no_probe_is_sent_if_the_transport_has_no_group() -> None:
     multicast = group(context)
     peers = [NodeId(2), NodeId(3)]
     first = list(multicast.on_send(peers, b"a", 0))
-    assert [type(action) for action in first] == [Tell, Unicast, Unicast]
+    assert [type(action) for action in first] == [LogMessage, Unicast, Unicast]
     later = list(multicast.on_send(peers, b"b", 100 * SECOND))
     assert later == [Unicast(peer, b"b") for peer in peers]
 

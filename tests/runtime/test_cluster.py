@@ -31,7 +31,7 @@ from distinv import (
     StorageError,
     hookimpl,
 )
-from distinv.core.events import InvariantBroken, LeaderChanged, Tell
+from distinv.core.events import InvariantBroken, LeaderChanged, LogMessage
 from distinv.plugins.observer import ObserverContext
 from distinv.runtime.instrumentation import disk_space
 from distinv.runtime.observers import Progress
@@ -352,7 +352,7 @@ async def test_observers_receive_events_and_their_errors_are_contained(
     listener, raiser = plugin.made
     assert listener.context == ObserverContext("shop", "node-0")
     kinds = {type(event) for event in listener.events}
-    assert {Tell, LeaderChanged, Progress} <= kinds
+    assert {LogMessage, LeaderChanged, Progress} <= kinds
     changes = [event for event in listener.events if isinstance(event, LeaderChanged)]
     assert changes[-1].leader == server.node_id
     assert raiser.calls == 1

@@ -13,7 +13,7 @@ import pytest
 from cluster_kit import DEADLINE_S, both_loops, eventually, with_timing
 
 from distinv import Cluster, Config, InventoryClient
-from distinv.core.birth import odd_voters
+from distinv.core.bootstrap import odd_voters
 from distinv.testing.cluster import PORT, CutNetwork, MemoryCluster, quick
 from distinv.transport.api import Address
 

@@ -15,7 +15,7 @@ from cluster_kit import DEADLINE_S, with_timing
 
 from distinv import Config
 from distinv.config import Limits
-from distinv.core.events import Tell, Write
+from distinv.core.events import LogMessage, Write
 from distinv.entry import NO_BALLOT, ORIGIN, SnapshotHead, VoterSet
 from distinv.errors import StorageError
 from distinv.plugins.observer import ObserverContext
@@ -39,7 +39,7 @@ HEAD = SnapshotHead(ORIGIN, 0, 0, NO_BALLOT, VoterSet("shop", 77, ()), 1, bytes(
 
 @define
 class Role:
-    handing_over: bool = False
+    transferring: bool = False
 
 
 @define
@@ -198,7 +198,7 @@ class Bench:
             transport=self.transport,
             discovery=StubDiscovery(),
             storage=self.storage,  # type: ignore[arg-type]
-            audience=ObserverGroup([("bench", self._observer)], "shop", "node"),
+            observer_group=ObserverGroup([("bench", self._observer)], "shop", "node"),
             config=config or quick(),
             snapshots=MemorySnapshots(Limits()),
             renew=self.renew,  # type: ignore[arg-type]
@@ -480,7 +480,7 @@ async def test_dissolved_engine_is_replaced_by_an_uninitialized_one() -> None:
         assert bench.storage.committed == [record]
         assert bench.renewed == [GONE]
         assert old.notes == []
-    told = [event.text for event in bench.heard if isinstance(event, Tell)]
+    told = [event.text for event in bench.heard if isinstance(event, LogMessage)]
     assert any(text.startswith(f"cluster {77:016x} is dissolved") for text in told)
 
 
@@ -534,9 +534,9 @@ async def test_failure_to_archive_stops_the_server() -> None:
 async def test_log_messages_of_the_final_turn_are_delivered() -> None:
     async with Bench() as bench:
         await bench.until("turn")
-        bench.engine.next_turn = {"lines": [Tell("info", "good-bye")]}
-    assert Tell("info", "good-bye") in bench.heard
-    warnings = [event.text for event in bench.heard if isinstance(event, Tell)]
+        bench.engine.next_turn = {"lines": [LogMessage("info", "good-bye")]}
+    assert LogMessage("info", "good-bye") in bench.heard
+    warnings = [event.text for event in bench.heard if isinstance(event, LogMessage)]
     assert any("can no longer receive announcements" in text for text in warnings)
 
 

@@ -44,7 +44,7 @@ def test_leader_passes_admin_request_to_core(
 ) -> None:
     assert admin.on_request(ANNE, AdminRequest(7, what, SERVER), LEADS) == event
     assert admin.take_messages() == []
-    admin.on_answered(events.RequestAnswered(1, True, ""), LEADS)
+    admin.on_answered(events.AdminResult(1, True, ""), LEADS)
     assert admin.take_messages() == [(ANNE, Answer(7, b""))]
     assert admin.take_messages() == []
 
@@ -56,7 +56,7 @@ def test_transfer_without_target_lets_core_choose(admin: AdminRequests) -> None:
 
 
 @pytest.mark.parametrize(
-    ("view", "failed"),
+    ("situation", "failed"),
     [
         (FOLLOWS, QueryFailed(7, "not_leader", "not_leader", 31, ADDRESS)),
         (ALONE, QueryFailed(7, "no_leader", "no_leader", 0, None)),
@@ -82,13 +82,13 @@ def test_temporary_rejection_keeps_its_retry_reason(
     admin: AdminRequests, detail: str, reason: str
 ) -> None:
     admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), LEADS)
-    admin.on_answered(events.RequestAnswered(1, False, detail), LEADS)
+    admin.on_answered(events.AdminResult(1, False, detail), LEADS)
     assert admin.take_messages() == [(ANNE, QueryFailed(7, reason, detail, SERVER, None))]
 
 
 def test_unknown_server_gets_a_readable_error(admin: AdminRequests) -> None:
     admin.on_request(ANNE, AdminRequest(7, "promote", 99), LEADS)
-    admin.on_answered(events.RequestAnswered(1, False, "unknown_server"), LEADS)
+    admin.on_answered(events.AdminResult(1, False, "unknown_server"), LEADS)
     words = "the leader does not know this server; `distinv status` lists the servers"
     refused = QueryFailed(7, "unknown_server", words, SERVER, None)
     assert admin.take_messages() == [(ANNE, refused)]
@@ -99,9 +99,9 @@ def test_pending_admin_requests_are_bounded(admin: AdminRequests) -> None:
         admin.on_request(ANNE, AdminRequest(number, "promote", SERVER), LEADS)
     refused = QueryFailed(3, "overloaded", "overloaded", SERVER, None)
     assert admin.take_messages() == [(ANNE, refused)]
-    admin.on_answered(events.RequestAnswered(1, True, ""), LEADS)
+    admin.on_answered(events.AdminResult(1, True, ""), LEADS)
     assert admin.on_request(BERT, AdminRequest(4, "promote", SERVER), LEADS) is not None
-    admin.on_answered(events.RequestAnswered(3, True, ""), LEADS)
+    admin.on_answered(events.AdminResult(3, True, ""), LEADS)
     assert admin.take_messages() == [(ANNE, Answer(1, b"")), (BERT, Answer(4, b""))]
 
 
@@ -113,5 +113,5 @@ def test_unknown_admin_request_gets_a_readable_error(admin: AdminRequests) -> No
 
 
 def test_core_reply_without_pending_request_is_ignored(admin: AdminRequests) -> None:
-    admin.on_answered(events.RequestAnswered(9, True, ""), LEADS)
+    admin.on_answered(events.AdminResult(9, True, ""), LEADS)
     assert admin.take_messages() == []

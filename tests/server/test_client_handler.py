@@ -206,7 +206,7 @@ def test_reply_is_sent_once_to_the_latest_attempt() -> None:
     assert harness.client_handler.take_messages() == [(OTHER, Reply(harness.session, 1, b"1 done"))]
 
 
-@pytest.mark.parametrize("view", [SERVING, FOLLOWING, LEADERLESS])
+@pytest.mark.parametrize("situation", [SERVING, FOLLOWING, LEADERLESS])
 def test_any_server_replies_to_an_applied_command(situation: LeadershipView) -> None:
     harness = HandlerHarness(situation=situation)
     harness.apply(SessionCommand(harness.session, 1, 1, b"1"))
@@ -283,7 +283,7 @@ def test_forwarded_command_under_dropped_key_is_denied() -> None:
 
 
 @pytest.mark.parametrize(
-    ("view", "reason"),
+    ("situation", "reason"),
     [
         (FOLLOWING, "not_leader"),
         (LEADERLESS, "no_leader"),
@@ -343,7 +343,7 @@ def test_follower_relays_the_leaders_rejection(reason: str, heard: str) -> None:
     assert message.leader == LEADER, "naming a leader keeps the client at this follower"
 
 
-@pytest.mark.parametrize("view", [LEADERLESS, ALONE])
+@pytest.mark.parametrize("situation", [LEADERLESS, ALONE])
 def test_nothing_is_forwarded_without_a_leader(situation: LeadershipView) -> None:
     harness = HandlerHarness(situation=situation)
     harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))

@@ -45,7 +45,7 @@ class Leader:
     cluster_protocol: int = 1
     protocol: int = 2
     leader_ballot: Ballot = BALLOT
-    may_change_agreement: bool = True
+    may_change_settings: bool = True
     protocol_confirmed: bool = True
 
 
@@ -86,9 +86,9 @@ def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
     relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
     proposer, machine = SettingsProposer(relay, Limits()), Mock(agreement=ClusterSettings(2))
     drop = KeyDrop(b"gone")
-    relay.may_change_agreement = False
+    relay.may_change_settings = False
     assert proposer.prepend_settings([drop, OPEN], machine) == [OPEN]
-    relay.may_change_agreement = True
+    relay.may_change_settings = True
     assert proposer.prepend_settings([drop, OPEN], machine) == [ClusterSettings(3), drop, OPEN]
 
 

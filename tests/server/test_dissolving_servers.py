@@ -300,8 +300,8 @@ def test_uninitialized_server_does_not_join_dissolved_cluster(
     blank = start(network, 2, remembered=[Dissolved(88, 77)], joins=77)
     assert network.run(10 * SECOND_US, lambda: verdict(straggler) == Dissolved(88, 77))
     assert blank.logged("found cluster") == []
-    assert blank.engine.node.birth is not None
-    assert blank.engine.node.birth.cluster_id == 77
+    assert blank.engine.node.bootstrap is not None
+    assert blank.engine.node.bootstrap.cluster_id == 77
 
 
 def test_server_waiting_to_join_dissolved_cluster_is_notified(network: VirtualNetwork) -> None:

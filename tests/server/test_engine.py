@@ -67,7 +67,7 @@ def test_server_id_is_not_announced_until_durable() -> None:
     server.on_deadline(10_000)
     assert server.end_turn(10_000).datagrams == []
     storage.make_durable(ticket)
-    server.persisted(turn.write.ticket, 20_000)
+    server.persisted(turn.write.write_id, 20_000)
     server.on_deadline(20_000)
     assert [address for address, _ in server.end_turn(20_000).datagrams] == [BROADCAST]
 
@@ -113,7 +113,7 @@ def test_follower_write_does_not_wait_for_apply() -> None:
     hear(Append(two, last, (entries[0],), 1, 0))
     write = server.end_turn(0).write
     assert write is not None
-    server.persisted(write.ticket, 0)
+    server.persisted(write.write_id, 0)
     server.end_turn(0)
     assert not server.has_output
     hear(Append(two, entries[0].position, (entries[1],), 2, 0))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from virtual_cluster import log_of, new_network, start
 
-from distinv.core.events import Tell
+from distinv.core.events import LogMessage
 from distinv.entry import NO_BALLOT
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
@@ -17,7 +17,7 @@ MINUTE = 60 * SECOND
 THERE: Address = ("10.0.0.9", 4747)
 
 
-def logged_while(neighbour: Seal, cluster: str) -> list[Tell]:
+def logged_while(neighbour: Seal, cluster: str) -> list[LogMessage]:
     """Return a server's log messages while a foreign process sends beacons for two minutes."""
     network = new_network()
     server = start(network, 1, log_of(77, 1, has_client_data=True))

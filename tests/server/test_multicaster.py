@@ -10,7 +10,7 @@ import pytest
 from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.entry import ORIGIN, Ballot, NodeId
-from distinv.multicast.api import Deliver, Group, MulticastAction, Tell, Unicast
+from distinv.multicast.api import Deliver, Group, LogMessage, MulticastAction, Unicast
 from distinv.server.multicaster import Multicaster
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Incoming
@@ -57,7 +57,7 @@ class Harness:
         self.script = Script(act, due)
         self.sent: list[tuple[Any, Any]] = []
         self.delivered: list[tuple[NodeId, int]] = []
-        self.logged: list[events.Tell] = []
+        self.logged: list[events.LogMessage] = []
         self.link_resets = 0
         """Number of times that the links were reset."""
         self.multicaster = Multicaster(
@@ -94,14 +94,14 @@ def test_multicast_actions_are_executed_in_order() -> None:
         Deliver(OTHER, encode(append(1))),
         Deliver(OTHER, encode(Ping(1))),  # Only `Append` may be delivered.
         Deliver(OTHER, b"nonsense"),
-        Tell("the network carries it", "info"),
+        LogMessage("the network carries it", "info"),
     ]
     harness = Harness(lambda: actions)
     harness.multicaster.send(PEERS, append(5), 0)
     group = ("239.255.0.1", 4745)
     assert harness.sent == [(PEER, MulticastBody(b"x")), (group, MulticastBody(b"y"))]
     assert harness.delivered == [(OTHER, 1)]
-    assert harness.logged == [events.Tell("info", "the network carries it")]
+    assert harness.logged == [events.LogMessage("info", "the network carries it")]
 
 
 FAILURES: list[Callable[[], Any]] = [
@@ -113,7 +113,7 @@ FAILURES: list[Callable[[], Any]] = [
     lambda: [Unicast("s2", b"")],  # type: ignore[arg-type]
     lambda: [Group(None)],  # type: ignore[arg-type]
     lambda: [Deliver(None, b"")],  # type: ignore[arg-type]
-    lambda: [Tell("hello", "loud")],
+    lambda: [LogMessage("hello", "loud")],
 ]
 
 

@@ -68,7 +68,7 @@ def test_new_operation_is_accepted_after_crash_before_first_election() -> None:
     cluster.servers = [Server(cluster, number, expect=3) for number in (1, 2, 3)]
     for server in cluster.servers:
         server.start()
-    cluster.until(lambda: all(server.engine.node.birth is None for server in cluster.servers))
+    cluster.until(lambda: all(server.engine.node.bootstrap is None for server in cluster.servers))
     assert not any(server.serves for server in cluster.servers)
     cluster.servers[0].crash()
     assert new_operation(cluster) is None

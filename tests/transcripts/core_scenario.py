@@ -371,13 +371,13 @@ class CoreScenario:
         found = len(self.recorder.leaders)
         assert found == int(count), f"{found} leaderships"
 
-    def check_unanswered(self, ticket: str) -> None:
-        answered = any(int(ticket) in server.ready for server in self.cluster.servers.values())
-        assert not answered, f"read {ticket} was answered"
+    def check_unanswered(self, request_id: str) -> None:
+        answered = any(int(request_id) in server.ready for server in self.cluster.servers.values())
+        assert not answered, f"read {request_id} was answered"
 
-    def check_answered(self, ticket: str) -> None:
-        answered = any(int(ticket) in server.ready for server in self.cluster.servers.values())
-        assert answered, f"read {ticket} was not answered"
+    def check_answered(self, request_id: str) -> None:
+        answered = any(int(request_id) in server.ready for server in self.cluster.servers.values())
+        assert answered, f"read {request_id} was not answered"
 
 
 _CONDITIONS: dict[str, Callable[[Server], bool]] = {
@@ -396,7 +396,7 @@ def _state_of(server: Server) -> str:
         return (
             f"{name}  down       on disk: promised {words.ballot(server.durable_promise)}, {last}"
         )
-    standing = "serves" if server.serves else node.standing.value
+    standing = "serves" if server.serves else node.state.value
     return (
         f"{name}  {standing:<9}  promised {words.ballot(node.promised):<4}"
         f"  log {words.position(node.log.last):<6}  durable {node.durability.durable_index}"

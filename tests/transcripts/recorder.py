@@ -69,7 +69,7 @@ class World(Protocol):
 class _Seen:
     """The last recorded state of a server."""
 
-    standing: ServerState = ServerState.FOLLOWER
+    state: ServerState = ServerState.FOLLOWER
     promised: Ballot = NO_BALLOT
     leader: NodeId | None = None
     serving: bool = False
@@ -115,7 +115,7 @@ class Recorder:
         node = server.node
         log = self._log(server)
         self._seen[server.id] = _Seen(
-            standing=node.standing,
+            state=node.state,
             promised=node.promised,
             log=log,
             disk=(server.durable_promise, len(server.durable)),
@@ -173,11 +173,11 @@ class Recorder:
 
     def _record_role(self, server: Server, seen: _Seen) -> None:
         node = server.node
-        quiet = node.standing is seen.standing and node.promised == seen.promised
-        if node.standing is not seen.standing:
-            self._say(server, f"{seen.standing.value} -> {node.standing.value}")
-            seen.standing = node.standing
-            if node.standing is ServerState.LEADER:
+        quiet = node.state is seen.state and node.promised == seen.promised
+        if node.state is not seen.state:
+            self._say(server, f"{seen.state.value} -> {node.state.value}")
+            seen.state = node.state
+            if node.state is ServerState.LEADER:
                 self.note_leader(server)
         if node.promised != seen.promised:
             own = node.promised.node == server.id
@@ -212,7 +212,7 @@ class Recorder:
             texts = words.entries([each for each in added if each is not None], self._describe)
             self._say(server, f"appends {texts}")
         seen.log = log
-        if node.commit > seen.commit and node.standing is ServerState.LEADER:
+        if node.commit > seen.commit and node.state is ServerState.LEADER:
             self._say(server, f"commits {node.commit}")
         seen.commit = node.commit
         for entry in server.durable[seen.applied : server.applied]:
@@ -232,11 +232,11 @@ class Recorder:
             what = words.command(command, self._describe)
             self._say(server, f"does not append {what}")
         seen.given_back = len(server.not_appended)
-        for ticket, index in [*server.ready.items()][seen.ready :]:
-            self._say(server, f"may serve read {ticket} at index {index}")
+        for request_id, index in [*server.ready.items()][seen.ready :]:
+            self._say(server, f"may serve read {request_id} at index {index}")
         seen.ready = len(server.ready)
-        for ticket in server.failed[seen.failed :]:
-            self._say(server, f"rejects read {ticket}")
+        for request_id in server.failed[seen.failed :]:
+            self._say(server, f"rejects read {request_id}")
         seen.failed = len(server.failed)
 
 

@@ -17,11 +17,11 @@ from distinv.multicast.api import (
     Acknowledged,
     Deliver,
     Group,
+    LogMessage,
     Multicast,
     MulticastAction,
     MulticastContext,
     MulticastFactory,
-    Tell,
     Unicast,
 )
 from distinv.testing.conformance.harness import Harness, format_body
@@ -145,11 +145,11 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
             elif isinstance(action, Group):
                 self._check_body(action.body)
                 self._group(source, action)
-            elif isinstance(action, Tell):
+            elif isinstance(action, LogMessage):
                 self.note(f"{source} logs: {action.text}")
             else:
                 assert isinstance(action, Deliver), (
-                    f"invalid action {action!r}: expected Unicast, Group, Deliver or Tell; "
+                    f"invalid action {action!r}: expected Unicast, Group, Deliver or LogMessage; "
                     f"{self.format_trace()}"
                 )
                 self._deliver(source, action)

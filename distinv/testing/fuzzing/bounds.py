@@ -81,16 +81,16 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "takers": engine._maintenance.sender.receivers,
         "other clusters": len(engine.peers.dissolving._others),
     }
-    if node.birth is not None:
-        sizes["blanks"] = len(node.birth._blanks)
-        sizes["refused"] = len(node.birth._refused)
+    if node.bootstrap is not None:
+        sizes["blanks"] = len(node.bootstrap._uninitialized)
+        sizes["refused"] = len(node.bootstrap._rejected)
     if isinstance(node.role, Leader):
         sizes["followers"] = len(node.role._peers)
         sizes["queue"] = len(node.role._queue)
-        sizes["questions"] = len(node.role._questions)
+        sizes["questions"] = len(node.role._follower_reads)
         changes = node.role.changes
         sizes["wishes"] = len(changes.requests) + len(changes._transfers)
-        sizes["leaving"] = len(changes._wishes)
+        sizes["leaving"] = len(changes._requested_votes)
     if isinstance(node.role, Candidate):
         sizes["promises"] = len(node.role._promises)
     return {**sizes, **endpoint_sizes(engine.endpoint)}

@@ -348,7 +348,7 @@ class Insider(ServerFuzz):
                 *(last + 1 for last in lasts),
                 lasts[0],
                 getattr(node.role, "_number", 5),
-                node.questions._number,
+                node.read_index_requests._number,
                 number % 100,
             ],
             "nonce": [number, 5],

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from distinv.core.birth import odd_voters
+from distinv.core.bootstrap import odd_voters
 from distinv.core.leader import Leader
 from distinv.core.quorum import majority
 from distinv.entry import NodeId

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 
 from distinv.core import autopilot, quorum
 from distinv.core.autopilot import Member
-from distinv.core.changes import Changes
 from distinv.core.clocks import Clocks
 from distinv.core.events import Effect, Read, ReadReady, Send
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.core.quorum import Membership
+from distinv.core.reconfiguration import Reconfiguration
 from distinv.core.sessions import Admission, SessionTable
 from distinv.entry import NO_BALLOT, Entry, NodeId
 from distinv.inventory.apply.machine import StateMachine
@@ -135,10 +135,10 @@ def old_set_forgotten() -> AbstractContextManager[None]:
 def released_too_early() -> AbstractContextManager[None]:
     """A leaving server is released while only the leader knows that its removal is committed."""
 
-    def is_known(changes: Changes) -> bool:
+    def is_known(changes: Reconfiguration) -> bool:
         return changes._node.commit >= changes._node.log.voter_indexes[-1]
 
-    return _replaced(Changes, "_is_known", is_known)
+    return _replaced(Reconfiguration, "_is_known_committed", is_known)
 
 
 @contextmanager
@@ -165,7 +165,7 @@ def silent_keeps_its_seat() -> AbstractContextManager[None]:
     def by_seat(members: Sequence[Member], leader: NodeId) -> list[Member]:
         return sorted(members, key=lambda each: (each.node != leader, each.node))
 
-    return _replaced(autopilot, "_by_seat", by_seat)
+    return _replaced(autopilot, "_by_priority", by_seat)
 
 
 def clock_believed() -> AbstractContextManager[None]:
@@ -225,7 +225,7 @@ def read_without_barrier() -> AbstractContextManager[None]:
     """On a shared log, a server serves reads from its applied state without a read barrier."""
 
     def on_read(node: relay.Relay, event: Read) -> None:
-        node.emit(ReadReady((event.ticket,), node.applied))
+        node.emit(ReadReady((event.request_id,), node.applied))
 
     return _replaced(relay, "_EVENTS", relay._EVENTS | {Read: on_read})
 

@@ -237,7 +237,7 @@ class Scenario:
     def durable_promise(self, server: SimServer) -> Ballot:
         """Return the server's durable promise, or `NO_BALLOT` while a promise is being written."""
         node = self.node(server)
-        durable = node.promise_ticket <= node.durability.durable_ticket
+        durable = node.promise_write_id <= node.durability.durable_write_id
         return node.promised if durable else NO_BALLOT
 
     def holds_durably(self, server: SimServer, index: int, ballot: object) -> bool:

@@ -497,7 +497,7 @@ class SimServer(Process):
         datagrams = turn.datagrams
         trap = None
         if turn.write is not None:
-            self.disk.write(turn.write.ticket, turn.write.records)
+            self.disk.write(turn.write.write_id, turn.write.records)
             trap = self._trigger(self, turn.write.records)
         if trap is not None and trap.how == "mid-turn":
             datagrams = datagrams[: self.random.randrange(len(datagrams) + 1)]
@@ -508,7 +508,7 @@ class SimServer(Process):
                 self._crash_in_trap(self._incarnation, trap.down_us)
                 return
             assert turn.write is not None
-            self._crash_after = turn.write.ticket, trap.down_us
+            self._crash_after = turn.write.write_id, trap.down_us
         for job in turn.jobs:
             try:
                 result = job.run()
@@ -556,7 +556,7 @@ class SimServer(Process):
     def _check_deferral(self, engine: Engine, now: int) -> None:
         """Check invariants 2 and 3 of `server/applier.py`. Client histories cover the first."""
         node, queues = engine.node, engine.queues()
-        if node.standing is not ServerState.FOLLOWER or node.leader is None:
+        if node.state is not ServerState.FOLLOWER or node.leader is None:
             raise SafetyViolation(f"{self.name} defers applying although it follows no leader")
         if queues["commands"] or queues["reads"] or queues["watchers"]:
             raise SafetyViolation(f"{self.name} defers applying although a client is waiting")

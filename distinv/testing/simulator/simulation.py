@@ -10,7 +10,7 @@ from random import Random
 from attrs import evolve, frozen
 
 from distinv import config
-from distinv.core.birth import odd_voters
+from distinv.core.bootstrap import odd_voters
 from distinv.core.events import InvariantBroken
 from distinv.election.api import ElectionFactory
 from distinv.election.bully import Bully
@@ -488,7 +488,7 @@ class Simulation:
         busy = [client.name for client in self.clients if not (client.idle and client.final_done)]
         last = len(self.world.history.hashes) - 1
         behind = [
-            f"{server.name} ({server.engine.node.standing.value if server.engine else 'down'})"
+            f"{server.name} ({server.engine.node.state.value if server.engine else 'down'})"
             for server in self._behind()
         ]
         leaders = [server.name for server in self.servers if server.leads]

@@ -12,7 +12,7 @@ import anyio
 
 from distinv.client.status import SERVING
 from distinv.config import Limits
-from distinv.core.birth import odd_voters
+from distinv.core.bootstrap import odd_voters
 from distinv.entry import NodeId
 from distinv.errors import DistinvError
 from distinv.testing.processes import ServerFailed, ServerProcess, ServerProcesses, ServerStatus

@@ -152,4 +152,4 @@ def _state_of(server: SimServer, *, is_cut_off: bool) -> State:
         return State("starting", is_paused=is_paused, is_cut_off=is_cut_off)
     node = server.engine.consensus
     leader = node.leader or NodeId(0)
-    return State(node.standing.value, node.promised.term, leader, is_paused, is_cut_off)
+    return State(node.state.value, node.promised.term, leader, is_paused, is_cut_off)

@@ -76,11 +76,11 @@ def test_server_that_lost_only_its_promise_stops_participating() -> None:
 
 def test_outdated_server_drops_acks_that_were_waiting_for_a_sync() -> None:
     cluster = CoreCluster()
-    birth = copy_of(cluster[3])
+    bootstrap = copy_of(cluster[3])
     leader = cluster.elect(1)
     cluster.settle()
     cluster.isolate(3)
-    roll_back(cluster[3], birth)
+    roll_back(cluster[3], bootstrap)
     cluster[3].stalled = True
     sent = len(cluster.messages(HeartbeatAck, 3))
     for acknowledged in (None, leader.node.log.last_index):

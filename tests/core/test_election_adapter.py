@@ -9,8 +9,8 @@ import pytest
 from core_harness import MS, CoreCluster
 
 from distinv.config import Timing
-from distinv.core.elector import ElectionAdapter
-from distinv.core.events import Send, Tell
+from distinv.core.election_adapter import ElectionAdapter
+from distinv.core.events import LogMessage, Send
 from distinv.election.api import ElectionAction, ElectionContext, Nominate, SendElection
 from distinv.entry import Ballot, NodeId
 from distinv.testing.simulator.hostile import HOSTILE, Silent
@@ -117,7 +117,7 @@ def test_endless_action_generator_is_cut_off() -> None:
     found, _ = election_adapter(endless)
     found.on_suspect(None, 0)
     (logged,) = found.take_effects()
-    assert isinstance(logged, Tell)
+    assert isinstance(logged, LogMessage)
     assert "more than 64 actions" in logged.text
 
 
@@ -140,7 +140,7 @@ def test_invalid_plugin_result_is_tolerated_and_logged_once(act: Callable[[], An
     found.on_leader(B, Ballot(1, B), 0)
     found.on_message(B, ElectionMessage("scripted", b""), 0)
     (logged,) = found.take_effects()
-    assert isinstance(logged, Tell)
+    assert isinstance(logged, LogMessage)
     assert isinstance(logged.error, Exception), "the log needs the exception for a traceback"
     assert found.nominated is None
 
@@ -153,7 +153,7 @@ def test_repeated_plugin_error_is_logged_once_a_minute() -> None:
     problems[0] = "b"
     for now in range(timing.alarm_us, timing.alarm_us + 10 * timing.notice_us, 100 * MS):
         found.on_suspect(None, now)
-    logged = [effect.text for effect in found.take_effects() if isinstance(effect, Tell)]
+    logged = [effect.text for effect in found.take_effects() if isinstance(effect, LogMessage)]
     assert [text[-6:] for text in logged] == ["r('a')", "r('a')", "r('b')"]
 
 
@@ -174,7 +174,7 @@ def test_invalid_plugin_deadline_is_ignored_and_logged(due: Callable[[], Any]) -
     assert script.asked == ["members"]
     assert found.was_called, "the node would never collect the log message"
     (logged,) = found.take_effects()
-    assert isinstance(logged, Tell)
+    assert isinstance(logged, LogMessage)
     assert logged.error is not None
 
 

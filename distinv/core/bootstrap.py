@@ -118,11 +118,11 @@ class Bootstrap:
         self._limits = limits
         self._random = random
         self.accepted = record.accepted
-        self._refused: list[int] = list(record.refused)
+        self._rejected: list[int] = list(record.refused)
         self._agreed: list[NodeId] = []
         self._denied: list[NodeId] = []
         self._accepted_durable = record.accepted is not None
-        self._blanks: dict[NodeId, _UninitializedPeer] = {}
+        self._uninitialized: dict[NodeId, _UninitializedPeer] = {}
         self._existing = self._joins = 0 if record.accepted is not None else joins
         self._last_contact_at = now
         """Time of the last beacon of the awaited cluster, or of the last response to a proposal."""
@@ -154,10 +154,10 @@ class Bootstrap:
     @property
     def sees(self) -> tuple[int, ...]:
         """The servers with which this server would bootstrap a cluster."""
-        return () if self._existing else tuple(sorted(self._blanks))
+        return () if self._existing else tuple(sorted(self._uninitialized))
 
     def record(self) -> BootstrapRecord:
-        return BootstrapRecord(self.accepted, tuple(self._refused))
+        return BootstrapRecord(self.accepted, tuple(self._rejected))
 
     def deadline(self) -> int:
         return self._offer_at if self.accepted is not None else self._propose_at
@@ -169,11 +169,11 @@ class Bootstrap:
     ) -> list[BootstrapAction]:
         """Handle a beacon from another server with this cluster name, received from `address`."""
         if beacon.cluster_id:
-            self._blanks.pop(source, None)
+            self._uninitialized.pop(source, None)
             return self._on_cluster(beacon, now)
         self._forget_at(address, source)
-        if source in self._blanks or len(self._blanks) < self._limits.servers_max:
-            before = self._blanks.get(source)
+        if source in self._uninitialized or len(self._uninitialized) < self._limits.servers_max:
+            before = self._uninitialized.get(source)
             lists_us = self._self_id in beacon.blank_peers
             if (
                 lists_us
@@ -184,16 +184,16 @@ class Bootstrap:
                 # now.
                 self._abandoned, self._backoff_until = 0, now
                 self._propose_at = min(self._propose_at, now + self._timing.retry_us)
-            self._blanks[source] = _UninitializedPeer(
+            self._uninitialized[source] = _UninitializedPeer(
                 beacon.server_name, beacon.expect, beacon.blank_peers, now, address
             )
-            if self._odd(self._expect) > 1 and len(self._blanks) + 1 >= self._expect:
+            if self._odd(self._expect) > 1 and len(self._uninitialized) + 1 >= self._expect:
                 # Skipping the rest of the window is safe, because a server that knows of an
                 # existing cluster rejects the proposal.
                 self._steps_left = 0
                 self._propose_at = min(self._propose_at, max(now, self._backoff_until))
             if before is None:
-                found = len(self._blanks) + 1
+                found = len(self._uninitialized) + 1
                 awaited = f" of {self._expect}" if self._expect else ""
                 return [
                     LogMessage(
@@ -235,9 +235,9 @@ class Bootstrap:
         """
         if address is None:
             return
-        for node, peer in list(self._blanks.items()):
+        for node, peer in list(self._uninitialized.items()):
             if peer.address == address and node != source:
-                del self._blanks[node]
+                del self._uninitialized[node]
 
     def on_offer(self, source: NodeId, proposal: VoterSet, now: int) -> list[BootstrapAction]:
         """Accept an offered proposal, or reject it permanently."""
@@ -248,7 +248,7 @@ class Bootstrap:
         cluster_id = proposal.cluster_id
         if self.accepted is not None and self.accepted.cluster_id == cluster_id:
             return [SendResponse(source, BootstrapReply(cluster_id, True, None))]
-        if cluster_id in self._refused:
+        if cluster_id in self._rejected:
             return [SendResponse(source, BootstrapReply(cluster_id, False, self.accepted))]
         if self.accepted is not None:
             return self._reject(source, cluster_id)
@@ -356,8 +356,12 @@ class Bootstrap:
         if self._existing or self._rejections_full():
             return self._warn_if_stuck(now)
         stale = now - self._peer_timeout_us
-        self._blanks = {node: peer for node, peer in self._blanks.items() if peer.last_seen > stale}
-        ready = [node for node, peer in self._blanks.items() if peer.expect in (0, self._expect)]
+        self._uninitialized = {
+            node: peer for node, peer in self._uninitialized.items() if peer.last_seen > stale
+        }
+        ready = [
+            node for node, peer in self._uninitialized.items() if peer.expect in (0, self._expect)
+        ]
         found = sorted([*ready, self._self_id])
         if len(found) < self._expect:
             if now - self._waiting_logged_at < self._timing.beacon_us:
@@ -371,7 +375,9 @@ class Bootstrap:
             return []
         members = found[: self._expect] if self._expect else found
         voters = tuple(
-            Voter(node, self._server_name if node == self._self_id else self._blanks[node].name)
+            Voter(
+                node, self._server_name if node == self._self_id else self._uninitialized[node].name
+            )
             for node in members[: self._odd(len(members))]
         )
         cluster_id = ClusterId(self._random.randrange(1, 1 << 63))
@@ -422,7 +428,7 @@ class Bootstrap:
     def _reject(self, source: NodeId, cluster_id: int) -> list[BootstrapAction]:
         if self._rejections_full():
             return []
-        self._refused.append(cluster_id)
+        self._rejected.append(cluster_id)
         return [
             Persist(self.record()),
             SendResponse(source, BootstrapReply(cluster_id, False, self.accepted)),
@@ -434,13 +440,13 @@ class Bootstrap:
         If so, the server must not accept a proposal either, because it may have to reject that
         proposal permanently later.
         """
-        return len(self._refused) >= self._limits.bootstrap_rejections_max
+        return len(self._rejected) >= self._limits.bootstrap_rejections_max
 
     def _abandon(self, accepted: VoterSet, now: int) -> list[BootstrapAction]:
         """Abandon and reject the accepted proposal, which can no longer win, so that another can be
         accepted.
         """
-        self._refused.append(accepted.cluster_id)
+        self._rejected.append(accepted.cluster_id)
         self.accepted = None
         self._accepted_durable = False
         self._abandoned += 1
@@ -457,7 +463,7 @@ class Bootstrap:
             not self._rejections_full()
             and rival.cluster_name == self._cluster_name
             and self._self_id in rival.ids
-            and rival.cluster_id not in self._refused
+            and rival.cluster_id not in self._rejected
             and self._well_formed(rival)
             and self._existing in (0, rival.cluster_id)
             and (not self._expect or len(rival.voters) == self._odd(self._expect))

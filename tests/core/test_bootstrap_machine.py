@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from distinv.config import Limits, Timing
-from distinv.core.birth import (
+from distinv.core.bootstrap import (
     Bootstrap,
     BootstrapAction,
     LogMessage,
@@ -25,7 +25,7 @@ BLANK = BootstrapRecord(None, ())
 LIMITS = Limits()
 
 
-def birth(
+def bootstrap(
     node: int,
     *,
     expect: int = 3,
@@ -67,7 +67,7 @@ def test_server_that_lost_its_disk_counts_once() -> None:
     """The server returns at the same address with a new id. Two machines must not count as
     three.
     """
-    machine = birth(1, expect=3)
+    machine = bootstrap(1, expect=3)
     here, there = ("10.0.0.2", 4747), ("10.0.0.2", 4748)
     machine.on_beacon(NodeId(2), beacon(2), 0, here)
     machine.on_beacon(NodeId(7), beacon(7), 1_000, here)
@@ -83,7 +83,7 @@ def test_server_that_lost_its_disk_counts_once() -> None:
 
 
 def test_servers_on_the_same_host_count_separately() -> None:
-    machine = birth(1, expect=3)
+    machine = bootstrap(1, expect=3)
     for port in (1, 2):
         machine.on_beacon(NodeId(port + 1), beacon(port + 1), 0, ("10.0.0.2", port))
     assert machine.sees == (2, 3)
@@ -99,7 +99,9 @@ class BootstrapHarness:
     def __init__(self, count: int, seed: int) -> None:
         self.random = Random(seed)
         self.seed = seed
-        self.machines = {node: birth(node, expect=count, seed=seed) for node in range(1, count + 1)}
+        self.machines = {
+            node: bootstrap(node, expect=count, seed=seed) for node in range(1, count + 1)
+        }
         self.disks: dict[int, BootstrapRecord] = dict.fromkeys(self.machines, BLANK)
         self.bootstrapped: dict[int, VoterSet] = {}
         self.waiting: list[tuple[int, int, object]] = []
@@ -123,7 +125,7 @@ class BootstrapHarness:
         node = self.random.choice(list(self.machines))
         machine, chance = self.machines[node], self.random.random()
         if chance < 0.01 and node not in self.bootstrapped:
-            self.machines[node] = birth(
+            self.machines[node] = bootstrap(
                 node, expect=len(self.machines), record=self.disks[node], seed=self.random.random()
             )  # Simulate a crash, which only the durable record survives.
         elif chance < 0.4:
@@ -163,17 +165,17 @@ def test_exactly_one_cluster_is_eventually_bootstrapped(count: int) -> None:
 
 
 def test_one_proposal_is_accepted_and_others_are_rejected_permanently() -> None:
-    machine = birth(1)
+    machine = bootstrap(1)
     first, second = proposal(10, 1, 2, 3), proposal(20, 1, 2, 3)
     assert responses(machine.on_offer(NodeId(2), first, 0)) == [BootstrapReply(10, True, None)]
     assert responses(machine.on_offer(NodeId(3), second, 0)) == [BootstrapReply(20, False, first)]
-    again = birth(1, record=machine.record())
+    again = bootstrap(1, record=machine.record())
     assert responses(again.on_offer(NodeId(2), first, 0)) == [BootstrapReply(10, True, None)]
     assert responses(again.on_offer(NodeId(3), second, 0)) == [BootstrapReply(20, False, first)]
 
 
 def test_acceptance_is_abandoned_only_when_it_cannot_win() -> None:
-    machine = birth(1)
+    machine = bootstrap(1)
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     machine.on_response(NodeId(2), BootstrapReply(10, False, None), 0)
     assert machine.accepted is not None, "the third server may still accept"
@@ -204,14 +206,14 @@ def accept_then_get_rejected(machine: Bootstrap, rival: VoterSet | None) -> None
 @pytest.mark.parametrize("name", RIVALS)
 def test_rival_proposal_is_accepted_if_valid(name: str) -> None:
     rival, usable = RIVALS[name]
-    machine = birth(1, record=BootstrapRecord(None, (5,)))
+    machine = bootstrap(1, record=BootstrapRecord(None, (5,)))
     accept_then_get_rejected(machine, rival)
     assert machine.accepted == (rival if usable else None)
     assert machine.record().refused == (5, 10)
 
 
 def test_server_joining_an_existing_cluster_rejects_proposals() -> None:
-    machine = birth(1)
+    machine = bootstrap(1)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     actions = machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     assert responses(actions) == [BootstrapReply(10, False, None)]
@@ -219,7 +221,7 @@ def test_server_joining_an_existing_cluster_rejects_proposals() -> None:
 
 
 def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
-    machine = birth(1, limits=Limits(bootstrap_rejections_max=2))
+    machine = bootstrap(1, limits=Limits(bootstrap_rejections_max=2))
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     for cluster_id in (20, 30, 40):
         last = machine.on_offer(NodeId(3), proposal(cluster_id, 1, 2, 3), 0)
@@ -229,7 +231,7 @@ def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
 
 def test_server_with_a_full_rejection_list_accepts_nothing() -> None:
     """The server could not record the rejection if it had to abandon the proposal later."""
-    machine = birth(
+    machine = bootstrap(
         1, record=BootstrapRecord(None, (5, 6)), limits=Limits(bootstrap_rejections_max=2)
     )
     assert machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0) == []
@@ -237,7 +239,7 @@ def test_server_with_a_full_rejection_list_accepts_nothing() -> None:
 
 
 def test_number_of_tracked_uninitialized_peers_is_bounded() -> None:
-    machine = birth(1, expect=0, limits=Limits(servers_max=2))
+    machine = bootstrap(1, expect=0, limits=Limits(servers_max=2))
     for node in (4, 3, 2, 4):
         machine.on_beacon(NodeId(node), beacon(node, expect=0), 0)
     assert machine.sees == (3, 4)
@@ -246,12 +248,12 @@ def test_number_of_tracked_uninitialized_peers_is_bounded() -> None:
 def test_sole_voter_finishes_bootstrap_after_a_crash() -> None:
     """Simulator seed 86: the acceptance was durable, but the cluster's first entry was not."""
     accepted = BootstrapRecord(proposal(10, 1), ())
-    actions = birth(1, expect=1, record=accepted).on_deadline(0)
+    actions = bootstrap(1, expect=1, record=accepted).on_deadline(0)
     assert [action for action in actions if isinstance(action, ProposalChosen)]
 
 
 def test_server_that_discovers_a_cluster_joins_instead_of_proposing() -> None:
-    machine = birth(1, expect=0)
+    machine = bootstrap(1, expect=0)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     assert machine.cluster_id == 77
     for now in range(0, 20_000_000, 250_000):
@@ -272,7 +274,7 @@ def warnings(machine: Bootstrap, until: int) -> list[str]:
 
 
 def test_server_switches_from_a_silent_cluster_to_one_with_a_leader() -> None:
-    machine = birth(1)
+    machine = bootstrap(1)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), MINUTE)
     machine.on_beacon(NodeId(8), beacon(8, cluster_id=88, leader=8), MINUTE + 1)
@@ -285,21 +287,23 @@ def test_server_switches_from_a_silent_cluster_to_one_with_a_leader() -> None:
 
 
 def test_server_rejoining_its_own_cluster_joins_no_other() -> None:
-    machine = birth(1, joins=77)
+    machine = bootstrap(1, joins=77)
     machine.on_beacon(NodeId(8), beacon(8, cluster_id=88, leader=8), 2 * MINUTE)
     assert machine.cluster_id == 77
 
 
 def test_stuck_bootstrap_warns_once_a_minute() -> None:
-    waits = birth(1)
+    waits = bootstrap(1)
     waits.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     (text,) = warnings(waits, 3 * MINUTE)
     assert "waiting for cluster 000000000000004d" in text
-    founds = birth(1)
+    founds = bootstrap(1)
     founds.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     (text,) = warnings(founds, 3 * MINUTE)
     assert text.startswith("cannot bootstrap the cluster: no response from s2, s3 for 120 s")
-    full = birth(1, record=BootstrapRecord(None, (5, 6)), limits=Limits(bootstrap_rejections_max=2))
+    full = bootstrap(
+        1, record=BootstrapRecord(None, (5, 6)), limits=Limits(bootstrap_rejections_max=2)
+    )
     (text,) = warnings(full, 3 * MINUTE)
     assert "remove its data directory" in text
 
@@ -308,7 +312,7 @@ def test_rejected_proposals_back_off_exponentially() -> None:
     """The backoff ends when a server that rejected them restarts and lists this server in its
     beacon.
     """
-    machine = birth(1)
+    machine = bootstrap(1)
     for node in (2, 3):
         machine.on_beacon(NodeId(node), beacon(node), 0)
     now = proposals = 0
@@ -330,7 +334,7 @@ def test_rejected_proposals_back_off_exponentially() -> None:
 
 
 def test_malformed_proposals_are_not_accepted() -> None:
-    machine = birth(1)
+    machine = bootstrap(1)
     strange = [
         proposal(10, 1, 2),
         proposal(10, 3, 2, 1),
@@ -349,7 +353,7 @@ def test_odd_voters_rounds_down_to_an_odd_number() -> None:
 
 @pytest.mark.parametrize("pause_us", [1_499_000, 60_000_000])
 def test_process_pause_does_not_use_up_the_discovery_window(pause_us: int) -> None:
-    machine, now = birth(1, expect=0), pause_us
+    machine, now = bootstrap(1, expect=0), pause_us
     while machine.accepted is None:
         machine.on_deadline(now)
         listened_us, now = now - pause_us, max(now, machine.deadline())
@@ -361,7 +365,7 @@ def test_sole_voter_always_waits_for_the_whole_discovery_window(expect: int) -> 
     """A sole voter needs no consent, so a server that knows of a cluster could not reject its
     proposal.
     """
-    machine = birth(1, expect=expect)
+    machine = bootstrap(1, expect=expect)
     machine.on_beacon(NodeId(2), beacon(2, expect=expect), 0)
     while machine.accepted is None:
         now = machine.deadline()

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from distinv.config import Timing
-from distinv.core.events import Effect, Send, Tell
+from distinv.core.events import Effect, LogMessage, Send
 from distinv.election.api import Election, ElectionAction, Nominate, SendElection
 from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import ElectionMessage, NominateHint
@@ -119,7 +119,7 @@ class ElectionAdapter:
         gap_us = timing.alarm_us if text == self._last_error else timing.notice_us
         if now - self._last_error_at >= gap_us:
             self._last_error, self._last_error_at = text, now
-            self._out.append(Tell("error", text, error))
+            self._out.append(LogMessage("error", text, error))
 
     def _act(self, action: ElectionAction, now: int) -> None:
         if not _is_valid(action):

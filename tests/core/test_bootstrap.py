@@ -135,8 +135,8 @@ def test_cluster_member_rejects_other_proposals() -> None:
     stray.restart()
     proposal = voter_set((2, 3, 4), cluster_id=5)
     stray.turn(events.Received(NodeId(2), BootstrapOffer(proposal)))
-    assert stray.node.birth is not None
-    assert stray.node.birth.accepted == proposal
+    assert stray.node.bootstrap is not None
+    assert stray.node.bootstrap.accepted == proposal
     cluster.heal()
     cluster.settle()
     assert stray.cluster_id == CLUSTER_ID
@@ -153,9 +153,9 @@ def test_member_rejects_a_proposal_only_once_its_log_is_durable() -> None:
     cluster.elect(1)
     learner = cluster[4]
     assert cluster.run(5_000, lambda: learner.durable_promise > NO_BALLOT)
-    assert learner.node.birth is not None
+    assert learner.node.bootstrap is not None
     learner.stalled = True
-    assert cluster.run(5_000, lambda: learner.node.birth is None)
+    assert cluster.run(5_000, lambda: learner.node.bootstrap is None)
     learner.turn(events.Received(NodeId(9), BootstrapOffer(voter_set((4, 8, 9), cluster_id=5))))
     assert cluster.messages(BootstrapReply, source=4) == []
     learner.stalled = False
@@ -188,7 +188,7 @@ def test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster() -> None:
     cluster[5].restart()
     cluster.run(20_000)
     assert clusters(cluster) == {CLUSTER_ID}
-    assert cluster[4].node.birth is not None
+    assert cluster[4].node.bootstrap is not None
     assert cluster.leader is None
     cluster[2].start()
     cluster.settle()
@@ -206,9 +206,9 @@ def test_wrong_size_proposal_is_rejected_and_then_abandoned() -> None:
     proposal = voter_set((1, 2, 3), cluster_id=5)
     cluster[1].turn(events.Received(NodeId(2), BootstrapOffer(proposal)))
     cluster.run(2_000)
-    birth = cluster[1].node.birth
-    assert birth is not None
-    assert birth.accepted is None
+    bootstrap = cluster[1].node.bootstrap
+    assert bootstrap is not None
+    assert bootstrap.accepted is None
     assert clusters(cluster) == set()
 
 
@@ -228,9 +228,9 @@ def test_own_beacons_and_beacons_of_other_names_are_ignored(source: int, name: s
     for cluster_id in (0, 5):
         beacon = Beacon(name, cluster_id, "s9", source, None, NO_BALLOT, 0, 2, ())
         server.turn(events.BeaconSeen(NodeId(source), beacon))
-    assert server.node.birth is not None
-    assert server.node.birth.sees == ()
-    assert server.node.birth.cluster_id == 0
+    assert server.node.bootstrap is not None
+    assert server.node.bootstrap.sees == ()
+    assert server.node.bootstrap.cluster_id == 0
     assert cluster.messages(Join) == []
 
 
@@ -287,8 +287,8 @@ def test_server_state_is_blank_until_bootstrap() -> None:
     standings = []
 
     def note(_: Server) -> None:
-        if node.standing not in standings:
-            standings.append(node.standing)
+        if node.state not in standings:
+            standings.append(node.state)
 
     cluster.on_step = note
     cluster.settle()
@@ -316,8 +316,8 @@ def test_slow_first_sync_does_not_use_up_the_discovery_window(expect: int) -> No
     """A server sends no beacons until its id is durable, so no cluster can respond."""
     cluster = CoreCluster(1, bootstrapped=False, expect=expect, sync_us=2_600 * MS)
     node = cluster[1].node
-    assert node.birth is not None
+    assert node.bootstrap is not None
     assert cluster.run(3_000, lambda: node.identified)
     cluster.run(1_200)
-    assert node.birth.accepted is None
-    assert cluster.run(400, lambda: node.birth.accepted is not None)
+    assert node.bootstrap.accepted is None
+    assert cluster.run(400, lambda: node.bootstrap.accepted is not None)

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING
 from attrs import define, evolve
 
 from distinv.core.autopilot import Member, best_voters
-from distinv.core.birth import odd_voters
-from distinv.core.events import RequestAnswered, VoteChange
+from distinv.core.bootstrap import odd_voters
+from distinv.core.events import AdminResult, VoteChange
 from distinv.core.quorum import is_quorum
 from distinv.core.readiness import Readiness
 from distinv.core.replica import Replica
@@ -43,7 +43,7 @@ TOO_FEW_VOTERS = (
 class _VoteRequest:
     """A pending request to add a server to the voter set, or to remove it."""
 
-    ticket: int
+    request_id: int
     server: NodeId
     votes: bool
     stop: bool
@@ -52,7 +52,7 @@ class _VoteRequest:
     """Time at which the server was last notified of its removal."""
 
 
-class Changes:
+class Reconfiguration:
     """Manages the voter set for one leadership, from its first commit to its end."""
 
     def __init__(self, node: Replica, leader: Leader) -> None:
@@ -72,7 +72,7 @@ class Changes:
         """Servers that may be removed only if enough other voters remain."""
         self._deferred: set[NodeId] = set()
         """Servers whose removal was requested, and rejected with "not_yet"."""
-        self._wishes: dict[NodeId, bool] = {}
+        self._requested_votes: dict[NodeId, bool] = {}
         """Whether each server should vote, according to admin requests; dropped when the server
         falls silent. A server that knows of its removal reports it in `HeartbeatAck.abstains`, so
         that later leaders learn of it too.
@@ -95,18 +95,18 @@ class Changes:
         if rejection is not None:
             if rejection == TOO_FEW_VOTERS and server in self._unconfirmed:
                 # Cancel the earlier removal, because the intended replacement has disappeared.
-                self._wishes.pop(server, None)
-            node.emit(RequestAnswered(request.ticket, False, rejection))
+                self._requested_votes.pop(server, None)
+            node.emit(AdminResult(request.request_id, False, rejection))
             return
         if request.confirmed:
             self._unconfirmed.discard(server)
         elif not self.is_leaving(server):
             self._unconfirmed.add(server)
-        self._wishes[server] = request.votes
+        self._requested_votes[server] = request.votes
         until = node.now + node.timing.admin_timeout_us
         self.requests.append(
             _VoteRequest(
-                *(request.ticket, server, request.votes, request.stop, until),
+                *(request.request_id, server, request.votes, request.stop, until),
                 notified_at=node.now - node.timing.heartbeat_us,
             )
         )
@@ -170,22 +170,22 @@ class Changes:
             if each.node != server and not each.leaving and not each.gone
         ]
 
-    def transfer(self, ticket: int, target: NodeId | None) -> None:
+    def transfer(self, request_id: int, target: NodeId | None) -> None:
         """Start a leadership transfer. The response is sent when the transfer finishes."""
         node, leader = self._node, self._leader
         if target == node.self_id:
-            node.emit(RequestAnswered(ticket, True, ""))
+            node.emit(AdminResult(request_id, True, ""))
             return
-        in_progress = leader.hand_over.target
+        in_progress = leader.transfer.target
         leader.transfer_to(target)
         if in_progress is not None and target not in (None, in_progress):
-            node.emit(RequestAnswered(ticket, False, "not_yet"))
-        elif not leader.handing_over:
-            node.emit(RequestAnswered(ticket, False, self._transfer_error(target)))
+            node.emit(AdminResult(request_id, False, "not_yet"))
+        elif not leader.transferring:
+            node.emit(AdminResult(request_id, False, self._transfer_error(target)))
         elif len(self._transfers) >= node.limits.servers_max:
-            node.emit(RequestAnswered(ticket, False, "overloaded"))
+            node.emit(AdminResult(request_id, False, "overloaded"))
         else:
-            self._transfers.append(ticket)
+            self._transfers.append(request_id)
 
     def _transfer_error(self, target: NodeId | None) -> str:
         if target is None:
@@ -193,8 +193,8 @@ class Changes:
         return f"{self._leader.name_of(target)} has no vote and cannot lead: promote it first"
 
     def on_transfer_aborted(self) -> None:
-        for ticket in self._transfers:
-            self._node.emit(RequestAnswered(ticket, False, "not_yet"))
+        for request_id in self._transfers:
+            self._node.emit(AdminResult(request_id, False, "not_yet"))
         self._transfers.clear()
 
     def abandon(self) -> None:
@@ -204,13 +204,13 @@ class Changes:
         requests must be repeated to the next leader, although changes that were already started may
         still take effect.
         """
-        hand_over, promised = self._leader.hand_over, self._node.promised
-        done = hand_over.ordered and promised.node == hand_over.target
-        for ticket in self._transfers:
-            self._node.emit(RequestAnswered(ticket, done, "" if done else "not_yet"))
+        transfer, promised = self._leader.transfer, self._node.promised
+        done = transfer.ordered and promised.node == transfer.target
+        for request_id in self._transfers:
+            self._node.emit(AdminResult(request_id, done, "" if done else "not_yet"))
         self._transfers.clear()
         for request in self.requests:
-            self._node.emit(RequestAnswered(request.ticket, False, "not_yet"))
+            self._node.emit(AdminResult(request.request_id, False, "not_yet"))
         self.requests.clear()
 
     # --- the voter set ------------------------------------------------------------------------
@@ -251,7 +251,7 @@ class Changes:
     def _append_again(self) -> None:
         """Append the latest voter set a second time, as soon as it is committed."""
         node, leader, current = self._node, self._leader, self._node.membership.current()
-        busy = not leader.serving or leader.handing_over or self.in_progress
+        busy = not leader.serving or leader.transferring or self.in_progress
         if (
             not busy
             and not self._appended_twice
@@ -263,7 +263,7 @@ class Changes:
     def _run_autopilot(self) -> None:
         """Propose a better voter set, if there is one."""
         node, leader = self._node, self._leader
-        if not leader.serving or leader.handing_over or self.in_progress:
+        if not leader.serving or leader.transferring or self.in_progress:
             return
         if node.log.dissolved is not None:
             return  # A dissolved cluster has nothing left to vote on.
@@ -288,9 +288,9 @@ class Changes:
             own, *others = members
             with_leader = self._best([evolve(own, leaving=False), *others])
             staying = [
-                peer for peer in leader.hand_over.successors() if not self.wants_to_leave(peer)
+                peer for peer in leader.transfer.successors() if not self.wants_to_leave(peer)
             ]
-            successor = leader.hand_over.best_successor(staying)
+            successor = leader.transfer.best_successor(staying)
             helps = with_leader != self._voting() and not all(map(self.is_leaving, with_leader))
             if not helps and successor is not None:
                 if node.now < leader.leavers_known_at:
@@ -360,7 +360,7 @@ class Changes:
 
     def is_leaving(self, server: NodeId) -> bool:
         """Return whether this leader has accepted a request to remove the server."""
-        return self._wishes.get(server) is False
+        return self._requested_votes.get(server) is False
 
     def wants_to_leave(self, server: NodeId) -> bool:
         """Return whether the server is leaving, or will ask to leave again once this leader has
@@ -376,7 +376,7 @@ class Changes:
         """
         progress = self._leader.progress_of(server)
         may = progress is not None and progress.abstains is not False
-        return may and not self._wishes.get(server)
+        return may and not self._requested_votes.get(server)
 
     def _propose(self, voters: tuple[NodeId, ...]) -> None:
         node, leader = self._node, self._leader
@@ -393,7 +393,7 @@ class Changes:
         removed = [node.name_of(each) for each in sorted(before - after)]
         words = [f"adding {', '.join(added)}"] if added else []
         words += [f"removing {', '.join(removed)}"] if removed else []
-        node.tell(f"proposing {len(voters)} voters: {'; '.join(words)}")
+        node.log_message(f"proposing {len(voters)} voters: {'; '.join(words)}")
         leader.append_voters(encode_voters(chosen))
 
     # --- pending requests ---------------------------------------------------------------------
@@ -407,7 +407,9 @@ class Changes:
     def _settle_requests(self) -> None:
         node = self._node
         for request in list(self.requests):
-            decided = (request.server in self._voting()) is request.votes and self._is_known()
+            decided = (
+                request.server in self._voting()
+            ) is request.votes and self._is_known_committed()
             done = decided and (request.votes or not self._unaware_of_removal(request.server))
             if done or node.now >= request.until:
                 self.requests.remove(request)
@@ -416,7 +418,7 @@ class Changes:
                     node.abstain(node.voters_index)
                 elif done and request.stop:
                     node.send(request.server, Removed(True, node.voters_index))
-                node.emit(RequestAnswered(request.ticket, done, "" if done else "not_yet"))
+                node.emit(AdminResult(request.request_id, done, "" if done else "not_yet"))
             elif decided and node.now - request.notified_at >= node.timing.heartbeat_us:
                 request.notified_at = node.now
                 node.send(request.server, Removed(request.stop, node.voters_index))
@@ -430,7 +432,7 @@ class Changes:
         progress = self._leader.progress_of(server)
         return progress is not None and self._leader.reaches(server) and not progress.abstains
 
-    def _is_known(self) -> bool:
+    def _is_known_committed(self) -> bool:
         """Return whether a majority of the voters knows that their set is committed."""
         node = self._node
         index = node.log.voter_indexes[-1]
@@ -442,7 +444,7 @@ class Changes:
         """Forget the admin request about a learner that was dropped, so that it can rejoin
         normally.
         """
-        self._wishes.pop(peer, None)
+        self._requested_votes.pop(peer, None)
 
     def on_abstains(self, peer: NodeId) -> None:
         """Handle a peer's report of whether it abstains. From now on the peer itself remembers the
@@ -450,4 +452,4 @@ class Changes:
         """
         self._settle_requests()
         if peer not in self._voting() and not any(each.server == peer for each in self.requests):
-            self._wishes.pop(peer, None)
+            self._requested_votes.pop(peer, None)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from core_harness import MS, CoreCluster, Server
 from sweeps import sweep
-from test_changes import QUICK, propose, running_cluster, voters_of
+from test_reconfiguration import QUICK, propose, running_cluster, voters_of
 
 from distinv.config import Timing
 from distinv.entry import NodeId
@@ -40,7 +40,7 @@ def write_as_clients_do(cluster: CoreCluster) -> None:
 
     def write(number: int) -> None:
         role: Any = cluster.leader.node.role if cluster.leader is not None else None
-        if role is not None and not role.handing_over:
+        if role is not None and not role.transferring:
             cluster.leader.submit(number)
 
     repeat_every(cluster, 25, write)

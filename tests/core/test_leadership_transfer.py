@@ -7,7 +7,7 @@ from core_harness import MS, CoreCluster
 
 from distinv.config import Limits, Timing
 from distinv.core import events
-from distinv.core.events import RequestAnswered
+from distinv.core.events import AdminResult
 from distinv.election.bully import Bully
 from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import Append, Prepare, PrepareRejected, PreVote, TransferRequest
@@ -55,15 +55,15 @@ def test_transfer_request_completes_when_the_successor_takes_over() -> None:
     leader = cluster.elect(1)
     cluster.settle()
     leader.transfer(7, 1)
-    assert leader.responses[7] == RequestAnswered(7, True, ""), "the target is already the leader"
+    assert leader.responses[7] == AdminResult(7, True, ""), "the target is already the leader"
     leader.transfer(8, 9)
     assert "has no vote and cannot lead: promote it first" in leader.responses[8].detail
     cluster[2].transfer(9, 1)
-    assert cluster[2].responses[9] == RequestAnswered(9, False, "not_leader")
+    assert cluster[2].responses[9] == AdminResult(9, False, "not_leader")
     leader.transfer(10, 3)
     assert 10 not in leader.responses
     assert cluster.run(500, lambda: cluster[3].serves)
-    assert leader.responses[10] == RequestAnswered(10, True, "")
+    assert leader.responses[10] == AdminResult(10, True, "")
 
 
 def test_transfer_to_a_second_target_is_rejected_with_not_yet() -> None:
@@ -73,9 +73,9 @@ def test_transfer_to_a_second_target_is_rejected_with_not_yet() -> None:
     cluster.settle()
     leader.transfer(7, 2)
     leader.transfer(8, 3)
-    assert leader.responses[8] == RequestAnswered(8, False, "not_yet")
+    assert leader.responses[8] == AdminResult(8, False, "not_yet")
     assert cluster.run(500, lambda: cluster[2].serves)
-    assert leader.responses[7] == RequestAnswered(7, True, "")
+    assert leader.responses[7] == AdminResult(7, True, "")
 
 
 def test_transfer_fails_if_the_leader_is_isolated_before_catch_up() -> None:
@@ -88,8 +88,8 @@ def test_transfer_fails_if_the_leader_is_isolated_before_catch_up() -> None:
     cluster.isolate(1)
     assert cluster.run(5_000, lambda: 7 in leader.responses)
     assert leader.responses[7] in (
-        RequestAnswered(7, False, "not_yet"),
-        RequestAnswered(7, False, "no_leader"),
+        AdminResult(7, False, "not_yet"),
+        AdminResult(7, False, "no_leader"),
     )
     assert not cluster[3].serves
 
@@ -106,7 +106,7 @@ def test_transfer_fails_if_the_successor_is_never_told() -> None:
     assert lost
     cluster.isolate(1)
     assert cluster.run(5_000, lambda: 7 in leader.responses)
-    assert leader.responses[7] == RequestAnswered(7, False, "not_yet")
+    assert leader.responses[7] == AdminResult(7, False, "not_yet")
 
 
 def test_sole_voter_rejects_a_transfer() -> None:
@@ -122,13 +122,13 @@ def test_aborted_transfer_reports_not_yet_to_all_requests() -> None:
     leader = cluster.elect(1)
     cluster.settle()
     cluster[3].crash()
-    for ticket in (7, 8, 9):
-        leader.transfer(ticket, 3)
-    assert leader.responses == {9: RequestAnswered(9, False, "overloaded")}
+    for request_id in (7, 8, 9):
+        leader.transfer(request_id, 3)
+    assert leader.responses == {9: AdminResult(9, False, "overloaded")}
     cluster.run(700)
     assert leader.serves
-    assert leader.responses[7] == RequestAnswered(7, False, "not_yet")
-    assert leader.responses[8] == RequestAnswered(8, False, "not_yet")
+    assert leader.responses[7] == AdminResult(7, False, "not_yet")
+    assert leader.responses[8] == AdminResult(8, False, "not_yet")
 
 
 def test_transfer_to_a_crashed_server_is_aborted() -> None:
@@ -138,10 +138,10 @@ def test_transfer_to_a_crashed_server_is_aborted() -> None:
     cluster[3].crash()
     leader.turn(events.TransferLeadership(C))
     cluster.run(400)
-    assert leader.node.role.handing_over  # type: ignore[union-attr]
+    assert leader.node.role.transferring  # type: ignore[union-attr]
     cluster.run(200)
     assert leader.serves
-    assert not leader.node.role.handing_over  # type: ignore[union-attr]
+    assert not leader.node.role.transferring  # type: ignore[union-attr]
     leader.submit(1)
     assert cluster.run(50, lambda: cluster.numbers() == [1])
 

@@ -94,7 +94,7 @@ class VersionGate:
             names = [
                 self._name_of(server) for server, protocol in self._versions() if protocol < needed
             ]
-            node.tell(
+            node.log_message(
                 f"cannot append {kind.name} entries yet, because these servers are not known to "
                 f"support protocol {needed}: {', '.join(names)}. Upgrade or remove them",
                 "warning",

@@ -10,7 +10,7 @@ from core_harness import MS, CoreCluster, Server, voter_set
 
 from distinv.config import Limits, Timing
 from distinv.core import events
-from distinv.core.events import RequestAnswered
+from distinv.core.events import AdminResult
 from distinv.entry import EntryKind, NodeId, decode_voters, encode_voters
 from distinv.wire.messages import Append, AppendAck, Heartbeat, HeartbeatAck, Removed
 
@@ -223,7 +223,7 @@ def test_removal_is_confirmed_once_the_server_can_safely_stop() -> None:
     cluster[1].change_vote(7, 5, votes=False)
     assert 7 not in cluster[1].responses, "no follower knows of the change yet"
     assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
-    assert cluster[1].responses[7] == RequestAnswered(7, True, "")
+    assert cluster[1].responses[7] == AdminResult(7, True, "")
     assert has_voters(cluster, 1, 2, 3)
     knowing = [id for id in (1, 2, 3) if len(cluster[id].node.sets) == 1]
     assert len(knowing) >= 2
@@ -274,7 +274,7 @@ def test_leader_transfers_leadership_before_it_is_removed() -> None:
     cluster = running_cluster(3, 1)
     cluster[1].change_vote(7, 1, votes=False)
     assert cluster.run(5_000, lambda: cluster.leader not in (None, cluster[1]))
-    assert cluster[1].responses[7] == RequestAnswered(7, False, "not_yet")
+    assert cluster[1].responses[7] == AdminResult(7, False, "not_yet")
     leader = cluster.leader
     assert leader is not None
     leader.change_vote(8, 1, votes=False)
@@ -338,7 +338,7 @@ def test_removal_is_not_confirmed_until_the_removed_server_knows() -> None:
     cluster.run(2_200)
     assert has_voters(cluster, 1, 3, 4)
     assert unsent, "the notification must be repeated"
-    assert cluster[1].responses == {7: RequestAnswered(7, False, "not_yet")}
+    assert cluster[1].responses == {7: AdminResult(7, False, "not_yet")}
     cluster[1].crash()
     cluster.run(10_000)
     assert 2 in voters_of(cluster.settle()), (
@@ -438,18 +438,16 @@ def test_removed_server_abstains_even_if_its_log_lags() -> None:
 def test_vote_change_for_an_unknown_server_is_rejected(votes: bool) -> None:
     cluster = running_cluster(3, 0)
     cluster[1].change_vote(7, 99, votes=votes)
-    assert cluster[1].responses[7] == RequestAnswered(
-        7, False, "not_yet"
-    )  # The server may still join.
+    assert cluster[1].responses[7] == AdminResult(7, False, "not_yet")  # The server may still join.
     cluster.run(2_000)
     cluster[1].change_vote(8, 99, votes=votes)
-    assert cluster[1].responses[8] == RequestAnswered(8, False, "unknown_server")
+    assert cluster[1].responses[8] == AdminResult(8, False, "unknown_server")
 
 
 def test_promotion_beyond_voters_max_is_rejected() -> None:
     cluster = running_cluster(5, 1)
     cluster[1].change_vote(7, 6, votes=True)
-    assert cluster[1].responses[7] == RequestAnswered(
+    assert cluster[1].responses[7] == AdminResult(
         7, False, "the cluster already has the maximum of 5 voters"
     )
 
@@ -461,7 +459,7 @@ def test_number_of_pending_vote_changes_is_bounded() -> None:
     cluster[3].crash()
     cluster[1].change_vote(7, 2, votes=False)
     cluster[1].change_vote(8, 3, votes=False)
-    assert cluster[1].responses == {8: RequestAnswered(8, False, "overloaded")}
+    assert cluster[1].responses == {8: AdminResult(8, False, "overloaded")}
 
 
 def test_removal_notice_is_accepted_only_from_the_leader() -> None:
@@ -515,7 +513,7 @@ def test_leader_keeps_tracking_a_long_silent_voter() -> None:
 def test_follower_rejects_a_vote_change() -> None:
     cluster = running_cluster(3, 0)
     cluster[2].change_vote(7, 3, votes=False)
-    assert cluster[2].responses[7] == RequestAnswered(7, False, "not_leader")
+    assert cluster[2].responses[7] == AdminResult(7, False, "not_leader")
 
 
 def test_only_server_of_a_cluster_cannot_leave() -> None:
@@ -574,7 +572,7 @@ def test_new_leader_waits_for_learners_before_requiring_confirmation() -> None:
     leader = cluster.leader
     assert leader is not None
     leader.change_vote(7, 1, votes=False, confirmed=False)
-    assert leader.responses[7] == RequestAnswered(7, False, "not_yet")
+    assert leader.responses[7] == AdminResult(7, False, "not_yet")
 
 
 def test_sole_voter_promotes_learners_before_leaving() -> None:
@@ -663,7 +661,7 @@ def test_delayed_ack_from_before_a_removal_does_not_end_abstention() -> None:
 def test_promotion_to_an_even_number_of_voters_is_rejected() -> None:
     cluster = running_cluster(1, 1)
     cluster[1].change_vote(7, 2, votes=True)
-    assert cluster[1].responses[7] == RequestAnswered(7, False, "not_yet"), (
+    assert cluster[1].responses[7] == AdminResult(7, False, "not_yet"), (
         "more servers may still join"
     )
     cluster.run(2_000)

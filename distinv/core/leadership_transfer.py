@@ -58,9 +58,9 @@ class LeadershipTransfer:
         if target is None:
             target = self.best_successor()
         if target is None or target not in self.successors():
-            node.tell("no server is available to transfer leadership to", "warning")
+            node.log_message("no server is available to transfer leadership to", "warning")
             return
-        node.tell(f"transferring leadership to {node.name_of(target)}")
+        node.log_message(f"transferring leadership to {node.name_of(target)}")
         node.transfer_backoff.on_attempt(target, node.now)
         self.target = target
         self.until = node.now + self.timeout_us
@@ -168,7 +168,7 @@ class LeadershipTransfer:
     def on_time(self) -> None:
         node = self._node
         if self.until is not None and node.now >= self.until:
-            node.tell("the leadership transfer timed out; remaining leader", "warning")
+            node.log_message("the leadership transfer timed out; remaining leader", "warning")
             self.target = self.until = None
             self.ordered = False
             self._leader.changes.on_transfer_aborted()

@@ -19,8 +19,8 @@ from attrs import evolve
 from bootstrap_harness import MS, BootstrapHarness, Conditions
 from sweeps import sweep
 
-import distinv.core.birth as bootstrap_module
-from distinv.core.birth import Bootstrap, ProposalChosen, SendResponse, odd_voters
+import distinv.core.bootstrap as bootstrap_module
+from distinv.core.bootstrap import Bootstrap, ProposalChosen, SendResponse, odd_voters
 from distinv.core.quorum import VoterSets, is_quorum
 from distinv.entry import NodeId, VoterSet
 from distinv.storage.api import BootstrapRecord
@@ -192,15 +192,15 @@ def test_schedules_contain_the_intended_faults() -> None:
     assert min(rivals, fallen, late, again) > 30, (rivals, fallen, late, again)
 
 
-def two_acceptances(birth: Bootstrap, source: NodeId, proposal: VoterSet, now: int) -> Any:
+def two_acceptances(bootstrap: Bootstrap, source: NodeId, proposal: VoterSet, now: int) -> Any:
     """Injected bug: accept every proposal."""
     answer = BootstrapReply(proposal.cluster_id, True, None)
-    return [*birth._accept(proposal, now), SendResponse(source, answer)]
+    return [*bootstrap._accept(proposal, now), SendResponse(source, answer)]
 
 
-def forgets_rejections(birth: Bootstrap) -> BootstrapRecord:
+def forgets_rejections(bootstrap: Bootstrap) -> BootstrapRecord:
     """Injected bug: forget rejections in a restart."""
-    return BootstrapRecord(birth.accepted, ())
+    return BootstrapRecord(bootstrap.accepted, ())
 
 
 def gives_up_early(sets: VoterSets, denied: list[NodeId]) -> bool:
@@ -208,10 +208,10 @@ def gives_up_early(sets: VoterSets, denied: list[NodeId]) -> bool:
     return not denied
 
 
-def counts_at_once(birth: Bootstrap) -> list[Any]:
+def counts_at_once(bootstrap: Bootstrap) -> list[Any]:
     """Injected bug: count the server's own acceptance before it is durable."""
-    accepted = birth.accepted
-    enough = accepted and is_quorum([accepted.ids], [*birth._agreed, birth._self_id])
+    accepted = bootstrap.accepted
+    enough = accepted and is_quorum([accepted.ids], [*bootstrap._agreed, bootstrap._self_id])
     return [ProposalChosen(accepted)] if accepted and enough else []
 
 

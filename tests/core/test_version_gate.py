@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 from core_harness import MS, CoreCluster, Server, log_of
-from test_changes import QUICK, has_voters, running_cluster
+from test_reconfiguration import QUICK, has_voters, running_cluster
 
 from distinv.core import events
 from distinv.core.protocols import Holdout, Protocols, ReportedVersion
@@ -219,7 +219,7 @@ def test_server_does_not_start_on_a_log_of_a_newer_release() -> None:
 
 def test_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
     cluster = CoreCluster()
-    cluster[1].step(events.ProtocolHeard(C, PROTOCOL_VERSIONS[1]))
+    cluster[1].step(events.ProtocolReported(C, PROTOCOL_VERSIONS[1]))
     assert cluster[1].node.holdouts() == (), "only a leader reports holdouts"
     cluster[3].crash()
     leader = cluster.elect(1)
@@ -235,14 +235,14 @@ def test_holdouts_distinguish_unknown_from_old_protocols() -> None:
     leader = cluster.elect(1)
     cluster.run(2_000)
     assert leader.node.holdouts() == (Holdout("s3", 0, reached=False),)
-    leader.step(events.ProtocolHeard(C, 2))
+    leader.step(events.ProtocolReported(C, 2))
     assert leader.node.holdouts() == (Holdout("s3", 2, reached=False),)
     assert leader.node.cluster_protocol == 2
 
 
 def test_protocol_of_a_client_is_ignored() -> None:
     cluster = CoreCluster()
-    cluster[1].step(events.ProtocolHeard(NodeId(99), 1))
+    cluster[1].step(events.ProtocolReported(NodeId(99), 1))
     leader = cluster.elect(1)
     cluster.settle()
     assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
@@ -257,7 +257,7 @@ def test_protocols_evicts_the_longest_silent_non_voter() -> None:
 
 def test_beacon_without_a_handshake_can_only_lower_a_protocol() -> None:
     server = CoreCluster()[1]
-    server.step(events.ProtocolHeard(C, 2))
+    server.step(events.ProtocolReported(C, 2))
     for stated, remembered in ((3, 2), (1, 1)):
-        server.step(events.ProtocolHeard(C, stated, "s3", proved=False))
+        server.step(events.ProtocolReported(C, stated, "s3", proved=False))
         assert server.node.protocols.of(C).protocol == remembered
