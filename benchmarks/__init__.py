@@ -1,1 +1,1 @@
-"""How fast distinv is on this machine: `python -m benchmarks --quick`."""
+"""The benchmark suite. Run it with `python -m benchmarks --quick`."""

@@ -1,13 +1,12 @@
-"""Measure distinv, and peers beside it, with durable servers on this machine.
+"""Benchmark distinv and comparable systems ("peers"), with durable servers on this machine.
 
     python -m benchmarks --quick                        # under five minutes
     python -m benchmarks --report results               # half an hour; report.md, .json, plots
-    python -m benchmarks orders                         # one part of it: beside PostgreSQL
-    python -m benchmarks compare --peers etcd floor     # another, with these peers only
+    python -m benchmarks orders                         # only the comparison with PostgreSQL
+    python -m benchmarks compare --peers etcd floor     # only the comparison with these peers
 
-Without a name everything runs that the report consists of: a shop's orders beside PostgreSQL,
-updates beside other peers, the leader killed, and what distinv costs as things grow. Other parts
-run when they are named:
+By default, the suite runs the parts that make up the report: orders compared with PostgreSQL,
+updates compared with other peers, failover, and scaling. The other parts run only when named:
 
     python -m benchmarks updates reads memory           # distinv alone
     python -m benchmarks births --runs 200
@@ -19,9 +18,9 @@ run when they are named:
     python -m benchmarks web overhead sizing
     python -m benchmarks partitions
 
-Every figure is the median over rounds, with the lowest and the highest beside it. The callers,
-the clients and all servers share the cores of this machine, so a figure is worth something only
-beside another one of the same machine and the same hour: compare ratios.
+Each figure is the median over all rounds, followed by the minimum and maximum. Callers, clients and
+servers share this machine's cores, so figures are comparable only within a run. Rely on ratios
+rather than absolute values.
 """
 
 from __future__ import annotations
@@ -35,7 +34,8 @@ from typing import Any
 
 import anyio
 
-from benchmarks import goals, machine, report
+from benchmarks import machine, ratios, report
+from benchmarks.figures import show_figures
 from benchmarks.parts import PARTS, REPORT, parts_of, show_part
 from benchmarks.peers import PEERS
 from distinv.errors import DistinvError
@@ -48,10 +48,10 @@ QUICK_ENTRIES = 50_000
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
-    """All parts asked for. One that fails is told as failed, and the others have their turn."""
+    """Run the requested parts. If one fails, record the failure and continue with the rest."""
     if options.directory is not None:
         Path(options.directory).mkdir(parents=True, exist_ok=True)
-    found: dict[str, Any] = {
+    results: dict[str, Any] = {
         "machine": machine.describe(),
         "settings": {name: getattr(options, name) for name in SETTINGS},
     }
@@ -59,77 +59,144 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
     for name, part in parts_of(options.parts):
         began = perf_counter()
         try:
-            found |= await part.measure(options)
+            results |= await part.measure(options)
         except* DistinvError as problems:
             failed[name] = str(first_of(problems))
         took_s[name] = round(perf_counter() - began)
-    return found | {"took_s": took_s, "failed": failed}
+    return results | {"took_s": took_s, "failed": failed}
 
 
-def show(found: dict[str, Any]) -> None:
-    print(machine.in_words(found["machine"]))
-    for name, part in parts_of(found["settings"]["parts"]):
+def show(results: dict[str, Any]) -> None:
+    print(machine.format_description(results["machine"]))
+    for name, part in parts_of(results["settings"]["parts"]):
         print()
-        show_part(name, part, found)
-    if any(goals.judged(found)):
-        print("\nwhat distinv is held to, on two cores:")
-        goals.show(found)
-    listed = ", ".join(f"{name} {seconds}" for name, seconds in found["took_s"].items())
-    print(f"\nseconds that it took: {listed}")
+        show_part(name, part, results)
+    if measured := list(ratios.measured(results)):
+        print("\nother ratios, computed per round:")
+        for label, figures in measured:
+            print(f"{label:<58}{show_figures(figures)}")
+    listed = ", ".join(f"{name} {seconds}" for name, seconds in results["took_s"].items())
+    print(f"\nduration in seconds: {listed}")
 
 
-# --- the command line -------------------------------------------------------------------------
+# --- Command line -----------------------------------------------------------------------------
 
 
 def make_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        prog="python -m benchmarks", description="Measure distinv, and peers beside it, here."
+        prog="python -m benchmarks", description="Benchmark distinv and comparable systems."
     )
-    parser.add_argument("--quick", action="store_true", help="fewer, shorter rounds and kills")
+    parser.add_argument("--quick", action="store_true", help="run fewer, shorter rounds")
     parser.add_argument(
         "parts",
         metavar="PART",
         nargs="*",
-        help=f"what to measure: {', '.join(REPORT)} (all of these); or "
+        help=f"parts to run (default: {', '.join(REPORT)}); also available: "
         + ", ".join(name for name in PARTS if name not in REPORT),
     )
     parser.add_argument(
-        "--report", metavar="DIR", type=Path, help="write report.md, report.json and plots there"
-    )
-    parser.add_argument("--plot", metavar="FILE", type=Path, help="make the plots of a report.json")
-    parser.add_argument(
-        "--peers", metavar="NAME", nargs="+", help=f"in compare and gap: {', '.join(PEERS)} (all)"
-    )
-    parser.add_argument("--callers", metavar="N", type=int, nargs="+", help="(1 8 64 512; 64)")
-    parser.add_argument("--clients", metavar="N", type=int, default=1, help="that they share (1)")
-    parser.add_argument("--servers", metavar="N", type=int, default=3, help="how many (3)")
-    parser.add_argument("--rounds", metavar="N", type=int, help="of each figure (5, quick 2)")
-    parser.add_argument("--seconds", metavar="S", type=float, help="of a round (3, quick 0.7)")
-    parser.add_argument("--kills", metavar="N", type=int, help="of leaders (50, quick 3)")
-    parser.add_argument("--levels", metavar="N", type=int, help="(100,000; million 1,000,000)")
-    parser.add_argument("--lines", metavar="N", type=int, help="of import (500,000)")
-    parser.add_argument("--entries", metavar="N", type=int, help="of growth (1,000,000)")
-    parser.add_argument("--runs", metavar="N", type=int, default=200, help="of births (200)")
-    parser.add_argument(
-        "--side-by-side", metavar="N", type=int, default=4, help="births at a time (4)"
+        "--report", metavar="DIR", type=Path, help="write report.md, report.json and plots to DIR"
     )
     parser.add_argument(
-        "--commands", metavar="N", type=int, default=200_000, help="of come-back (200,000)"
+        "--plot", metavar="FILE", type=Path, help="redraw the plots of a report.json"
+    )
+    parser.add_argument(
+        "--peers",
+        metavar="NAME",
+        nargs="+",
+        help=f"peers for compare and gap: {', '.join(PEERS)} (default: all)",
+    )
+    parser.add_argument(
+        "--callers",
+        metavar="N",
+        type=int,
+        nargs="+",
+        help="numbers of concurrent callers (default: depends on the part)",
+    )
+    parser.add_argument(
+        "--clients",
+        metavar="N",
+        type=int,
+        default=1,
+        help="clients shared by the callers (default: 1)",
+    )
+    parser.add_argument(
+        "--servers", metavar="N", type=int, default=3, help="number of servers (default: 3)"
+    )
+    parser.add_argument(
+        "--rounds",
+        metavar="N",
+        type=int,
+        help="rounds per measurement (default: 5, or 2 with --quick)",
+    )
+    parser.add_argument(
+        "--seconds",
+        metavar="S",
+        type=float,
+        help="length of a round (default: 3, or 0.7 with --quick)",
+    )
+    parser.add_argument(
+        "--kills", metavar="N", type=int, help="leader kills (default: 50, or 3 with --quick)"
+    )
+    parser.add_argument(
+        "--levels",
+        metavar="N",
+        type=int,
+        help="stock levels to create (default: 100,000, or 1,000,000 for million)",
+    )
+    parser.add_argument(
+        "--lines", metavar="N", type=int, help="import: lines in the file (default: 500,000)"
+    )
+    parser.add_argument(
+        "--entries",
+        metavar="N",
+        type=int,
+        help="growth: entries in the largest ledger (default: 1,000,000)",
+    )
+    parser.add_argument(
+        "--runs",
+        metavar="N",
+        type=int,
+        default=200,
+        help="births: clusters to bootstrap (default: 200)",
+    )
+    parser.add_argument(
+        "--side-by-side",
+        metavar="N",
+        type=int,
+        default=4,
+        help="births: concurrent runs (default: 4)",
+    )
+    parser.add_argument(
+        "--commands",
+        metavar="N",
+        type=int,
+        default=200_000,
+        help="come-back: commands written while the server is down (default: 200,000)",
     )
     parser.add_argument(
         "--keep",
         metavar="N",
         type=int,
-        help="come-back: servers keep so few entries of their log (what they do by default)",
+        help="come-back, million: log entries that servers keep (default: the server's default)",
     )
     parser.add_argument(
-        "--transfers", metavar="N", type=int, default=20, help="of leadership, in rolling (20)"
+        "--transfers",
+        metavar="N",
+        type=int,
+        default=20,
+        help="rolling: leadership transfers (default: 20)",
     )
-    parser.add_argument("--election", metavar="NAME", default="bully", help="bully, ring, …")
+    parser.add_argument(
+        "--election",
+        metavar="NAME",
+        default="bully",
+        help="election algorithm, such as bully or ring (default: bully)",
+    )
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")
-    parser.add_argument("--sealed", action="store_true", help="with a cluster key")
-    parser.add_argument("--directory", metavar="DIR", help="keep the servers' data here")
-    parser.add_argument("--json", action="store_true", help="print one JSON object at the end")
+    parser.add_argument("--sealed", action="store_true", help="encrypt traffic with a cluster key")
+    parser.add_argument("--directory", metavar="DIR", help="keep the servers' data in DIR")
+    parser.add_argument("--json", action="store_true", help="print the results as JSON")
     return parser
 
 
@@ -139,10 +206,10 @@ def read_options(arguments: list[str] | None = None) -> argparse.Namespace:
     for kind, names, known in (("part", options.parts, PARTS), ("peer", options.peers, PEERS)):
         unknown = [name for name in names or () if name not in known]
         if unknown:
-            parser.error(f"there is no {kind} {unknown[0]!r}; choose from: {', '.join(known)}")
+            parser.error(f"unknown {kind} {unknown[0]!r}; choose from: {', '.join(known)}")
     options.parts = options.parts or list(REPORT)
     if options.backend != "asyncio" and {"orders", "compare", "gap", "web"} & set(options.parts):
-        parser.error("the peers' clients run on asyncio only: name other parts with --backend trio")
+        parser.error("the peers' clients require asyncio; choose other parts for --backend trio")
     options.curve_rounds = options.rounds or (1 if options.quick else 3)
     options.rounds = options.rounds or (2 if options.quick else 5)
     options.seconds = options.seconds or (0.7 if options.quick else 3.0)
@@ -156,15 +223,15 @@ def main() -> int:
     if options.plot is not None:
         print(report.plot(json.loads(options.plot.read_text("utf-8")), options.plot.parent))
         return 0
-    found = anyio.run(measure, options, backend=options.backend)
+    results = anyio.run(measure, options, backend=options.backend)
     if options.report is not None:
-        print(report.write(found, options.report), file=sys.stderr)
+        print(report.write(results, options.report), file=sys.stderr)
     if options.json:
-        print(json.dumps(found))
+        print(json.dumps(results))
     else:
-        show(found)
+        show(results)
     good = [
-        name not in found["failed"] and part.succeeded(found)
+        name not in results["failed"] and part.succeeded(results)
         for name, part in parts_of(options.parts)
     ]
     return 0 if all(good) else 1

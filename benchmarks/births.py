@@ -1,9 +1,9 @@
-"""Do blank servers form one cluster, whoever is started first?
+"""Checks that uninitialized servers bootstrap a single cluster in any start order.
 
-Every run starts three real server processes that know nothing but the name of their cluster and
-that three are expected, in one of these orders: all within 50 ms, one after the other with 500 ms
-in between (each of the six sequences), or one of them (each in turn) long after the others. A run
-is good when every server is in the one cluster with three voters, and one write is on all three.
+Each run starts three server processes that know only the cluster's name and expected size. They
+start all within 50 ms, or 500 ms apart (in each of the six permutations), or with one server (each
+in turn) much later than the others. A run succeeds if the servers form one cluster with three
+voters and a write reaches all three.
 """
 
 from __future__ import annotations
@@ -26,42 +26,43 @@ from distinv.testing.processes import ServerProcesses
 from distinv.testing.server_process import wait_until
 
 Starts: TypeAlias = tuple[float, ...]
-"""When each server is started, in seconds."""
+"""Start time of each server, in seconds."""
 
 SERVERS = 3
 WITHIN_S = 0.05
 APART_S = 0.5
 LATE_S = 4.0
-"""More than twice as long as blank servers listen before one of them proposes a cluster."""
-PATIENCE_S = 30.0
+"""More than twice the time that uninitialized servers listen before proposing a cluster."""
+TIMEOUT_S = 30.0
 
 
 @frozen
-class Birth:
-    """One run."""
+class BootstrapRun:
+    """The result of one bootstrap run."""
 
     order: str
     starts: Starts
     born_s: float
-    """From the last start until all know a leader and a write is on all of them; of a run that
-    failed, nothing worth knowing."""
+    """Seconds from the last start until all servers have a leader and a write; invalid on
+    failure.
+    """
     problem: str = ""
 
 
 def starts_of(run: int) -> tuple[str, Starts]:
-    """The orders in turns, and within each of them every sequence in turns."""
+    """Return the name and start times of a run, cycling through all patterns and permutations."""
     turn, order = divmod(run, 3)
     if order == 0:
-        chance = Random(run)
-        return "within 50 ms", tuple(chance.uniform(0, WITHIN_S) for _ in range(SERVERS))
+        random = Random(run)
+        return "within 50 ms", tuple(random.uniform(0, WITHIN_S) for _ in range(SERVERS))
     if order == 1:
-        places = list(permutations(range(SERVERS)))[turn % 6]
-        return "500 ms apart", tuple(APART_S * place for place in places)
+        positions = list(permutations(range(SERVERS)))[turn % 6]
+        return "500 ms apart", tuple(APART_S * index for index in positions)
     late = turn % SERVERS
     return "one late", tuple(LATE_S * (server == late) for server in range(SERVERS))
 
 
-async def one_birth(options: argparse.Namespace, run: int) -> Birth:
+async def bootstrap_once(options: argparse.Namespace, run: int) -> BootstrapRun:
     order, starts = starts_of(run)
     began = perf_counter()
     ended, problem = began, ""
@@ -76,17 +77,17 @@ async def one_birth(options: argparse.Namespace, run: int) -> Birth:
         )
         try:
             async with servers:
-                problem = await judge(servers)
+                problem = await check_cluster(servers)
                 ended = perf_counter()
         except DistinvError as error:
             problem = f"{type(error).__name__}: {error}"
         if problem:
             problem += "".join(f"\n{each.name}:\n{each.log}" for each in servers.servers)
-    return Birth(order, starts, ended - began - max(starts), problem)
+    return BootstrapRun(order, starts, ended - began - max(starts), problem)
 
 
-async def judge(servers: ServerProcesses) -> str:
-    """Why it is not one cluster of three; empty when it is."""
+async def check_cluster(servers: ServerProcesses) -> str:
+    """Return why the servers are not one cluster of three, or an empty string if they are."""
     async with servers.client("midwife") as inventory:
         await inventory.put_item("CRADLE")
         await inventory.receive({"CRADLE": 1})
@@ -99,7 +100,7 @@ async def judge(servers: ServerProcesses) -> str:
             found[:] = await inventory.status()
             return len(found) == SERVERS
 
-        await wait_until(all_answer, PATIENCE_S, "some servers do not answer")
+        await wait_until(all_answer, TIMEOUT_S, "some servers did not respond")
     clusters = sorted({reply.cluster_id for reply in found})
     voters = [sum(each.votes for each in reply.servers) for reply in found]
     leaders = [reply.name for reply in found if reply.role == "leader"]
@@ -111,38 +112,42 @@ async def judge(servers: ServerProcesses) -> str:
 @define
 class _Runs:
     left: list[int]
-    done: list[Birth] = field(factory=list)
+    done: list[BootstrapRun] = field(factory=list)
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
-    """All runs, some of them side by side: much of a birth is waiting."""
+    """Perform all runs, several at a time because bootstrapping is mostly waiting."""
     runs = _Runs(list(reversed(range(options.runs))))
 
     async def work() -> None:
         while runs.left:
-            birth = await one_birth(options, runs.left.pop())
-            runs.done.append(birth)
+            attempt = await bootstrap_once(options, runs.left.pop())
+            runs.done.append(attempt)
 
     async with anyio.create_task_group() as group:
         for _ in range(options.side_by_side):
             group.start_soon(work)
-    return {"births": tell(runs.done)} | {"side_by_side": options.side_by_side}
+    return {"births": summarize(runs.done)} | {"side_by_side": options.side_by_side}
 
 
-def tell(births: Sequence[Birth]) -> dict[str, Any]:
-    orders = {birth.order: None for birth in births}
-    bad = [birth for birth in births if birth.problem]
+def summarize(attempts: Sequence[BootstrapRun]) -> dict[str, Any]:
+    orders = {attempt.order: None for attempt in attempts}
+    bad = [attempt for attempt in attempts if attempt.problem]
     return {
-        "runs": len(births),
-        "good": len(births) - len(bad),
+        "runs": len(attempts),
+        "good": len(attempts) - len(bad),
         "born_s": {
             order: summary(
-                [birth.born_s for birth in births if birth.order == order and not birth.problem]
+                [
+                    attempt.born_s
+                    for attempt in attempts
+                    if attempt.order == order and not attempt.problem
+                ]
                 or [0.0]
             )
             for order in sorted(orders)
         },
-        "problems": [f"{birth.order} {birth.starts}: {birth.problem}" for birth in bad],
+        "problems": [f"{attempt.order} {attempt.starts}: {attempt.problem}" for attempt in bad],
     }
 
 
@@ -151,13 +156,13 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    births = found["births"]
+    attempts = found["births"]
     print(
-        f"one cluster of three in {births['good']} of {births['runs']} births "
-        f"({found['side_by_side']} side by side);\n"
-        "seconds from the last start until a write was on all three:"
+        f"{attempts['good']} of {attempts['runs']} runs bootstrapped one cluster of three "
+        f"({found['side_by_side']} runs at a time)\nseconds from the last start until a write "
+        "reached all three servers:"
     )
-    for order, figures in births["born_s"].items():
+    for order, figures in attempts["born_s"].items():
         print(f"  {order:<16}{show_figures(figures)}")
-    for problem in births["problems"]:
+    for problem in attempts["problems"]:
         print(f"  FAILED: {problem}")

@@ -1,9 +1,8 @@
-"""How much of distinv one sale runs through: files, functions and calls, on three servers in one
-process.
+"""Counts the files, functions and calls of distinv that one sale executes.
 
-A count, not a time, and the clock moves only while everybody waits: so no busy machine disturbs it.
-Everything is there, from the client's call to its answer: the client, the three servers, a network
-and journals in memory.
+The count covers the whole path from the client's call to its response: the client and three servers
+in one process, with an in-memory network and journals. The clock advances only when all tasks are
+waiting, so machine load does not affect the result.
 """
 
 from __future__ import annotations
@@ -24,10 +23,10 @@ from distinv import InventoryClient
 from distinv.testing import MemoryCluster, jumping_clock
 
 Function: TypeAlias = tuple[str, int, str]
-"""File, line and name; of a function written in C the file is "~"."""
+"""A function's file, line and name. The file is "~" for C functions."""
 
 SALES = 1_920
-"""While they are counted: of all callers together."""
+"""Total number of profiled sales, across all callers."""
 CROWD = 64
 _OWN = str(Path(distinv.__file__).parent)
 _TESTING = str(Path(_OWN, "testing"))
@@ -35,7 +34,7 @@ _TESTING = str(Path(_OWN, "testing"))
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
     alone, together = [await anyio.to_thread.run_sync(count, each) for each in (1, CROWD)]
-    own = {place: calls for place, calls in own_calls(alone).items() if calls > 0.95}
+    own = {index: calls for index, calls in own_calls(alone).items() if calls > 0.95}
     return {
         "calls": {
             "files": len({file for file, _, _ in own}),
@@ -52,7 +51,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
 
 def count(callers: int) -> Mapping[Function, Any]:
-    """How often each function was called for one sale, and by whom."""
+    """Return each function's calls per sale, in total and by calling function."""
     backend, options = jumping_clock("asyncio")
     return anyio.run(profile, callers, backend=backend, backend_options=options)
 
@@ -63,19 +62,19 @@ async def profile(callers: int) -> Mapping[Function, Any]:
         await inventory.receive({"MUG": 10**6})
         await sell(inventory, callers, 20)
         await applied_everywhere(cluster)
-        gc.collect()  # or the finalizers of an earlier cluster might be counted
+        gc.collect()  # Otherwise the finalizers of an earlier cluster might be counted.
         with Profile() as profiled:
             await sell(inventory, callers, SALES // callers)
-            await applied_everywhere(cluster)  # what followers apply later belongs to these sales
+            await applied_everywhere(cluster)  # Include the followers' share of the work.
     stats: Mapping[Function, Any] = Stats(profiled).stats  # type: ignore[attr-defined]
     return {
-        function: (calls / SALES, {caller: told[1] / SALES for caller, told in by.items()})
+        function: (calls / SALES, {caller: counts[1] / SALES for caller, counts in by.items()})
         for function, (_, calls, _, _, by) in stats.items()
     }
 
 
 async def applied_everywhere(cluster: MemoryCluster) -> None:
-    """Unlike `converged` it computes no digest, whose calls would be counted."""
+    """Wait until all servers have applied the log, without the digest calls of `converged`."""
     engines = [server.cluster._engine for server in cluster.servers]
     while len({engine.machine.position.index for engine in engines}) > 1:
         await anyio.sleep(0.01)
@@ -92,7 +91,7 @@ async def sell(inventory: InventoryClient, callers: int, sales: int) -> None:
 
 
 def is_own(function: Function) -> bool:
-    """Of distinv, and not of what stands in for a machine here."""
+    """Return whether the function belongs to distinv, excluding `distinv.testing`."""
     return function[0].startswith(_OWN) and not function[0].startswith(_TESTING)
 
 
@@ -101,7 +100,7 @@ def own_calls(stats: Mapping[Function, Any]) -> dict[Function, float]:
 
 
 def c_calls(stats: Mapping[Function, Any]) -> float:
-    """Of functions written in C, by distinv's own."""
+    """Return the number of calls from distinv to C functions."""
     return sum(
         calls
         for function, (_, callers) in stats.items()
@@ -123,11 +122,13 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["calls"]
+    data = found["calls"]
     print(
-        f"one sale: {told['files']} files, {told['functions']} functions, {told['calls']:,} calls\n"
-        f"with {told['callers']} callers: {told['calls_together']:,} calls a sale, those of "
-        "functions written in C among them"
+        f"One sale executes {data['files']} files, {data['functions']} functions and "
+        f"{data['calls']:,} calls.\n"
+        f"With {data['callers']} callers, it takes {data['calls_together']:,} calls, "
+        "including calls to C functions.\n\n"
+        "Calls per sale by file, with one caller:"
     )
-    for file, calls in told["by_file"].items():
+    for file, calls in data["by_file"].items():
         print(f"{calls:>10.1f}  {file}")

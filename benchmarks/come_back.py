@@ -1,7 +1,7 @@
-"""A server that was away for so long that the log begins behind it comes back by a snapshot.
+"""Measures how a server catches up from a snapshot after the log has been compacted past it.
 
-One of three servers is stopped; then many commands are written, more bytes of them than a server
-keeps of its log; then it is started again.
+One of three servers is stopped. It is restarted after more bytes have been written than the other
+servers retain in their logs.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from distinv.testing.processes import ServerProcess, ServerProcesses
 
 CALLERS = 512
 FEW = 4
-"""Callers where few commands have to make many entries."""
+"""Number of callers with `--keep`. It is small, so that few commands produce many entries."""
 LOG_BYTES = 2 * Limits().log_keep_bytes
-"""What is written while it is away."""
-PATIENCE_S = 300.0
+"""Bytes to write while the server is down."""
+TIMEOUT_S = 300.0
 BY_SNAPSHOT = "continuing from a snapshot"
-"""What a server says that has installed one."""
+"""Text that a server logs after installing a snapshot."""
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -47,9 +47,9 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         await away.stop()
         written_s = await write(servers, options)
         began = perf_counter()
-        await away.start(PATIENCE_S)
+        await away.start(TIMEOUT_S)
         ready_s = perf_counter() - began
-        statuses = await servers.wait_converged(PATIENCE_S)
+        statuses = await servers.wait_converged(TIMEOUT_S)
         back_s = perf_counter() - began
         by_snapshot, store_mb = BY_SNAPSHOT in away.log, store_bytes(away) / MEGABYTE
     found = {status.name: status for status in statuses}
@@ -76,7 +76,7 @@ def program_of(options: argparse.Namespace) -> Sequence[str]:
 
 
 async def write(servers: ServerProcesses, options: argparse.Namespace) -> float:
-    """So many commands, each with a note that makes the log long enough; how long it took."""
+    """Write the commands, padded with notes to lengthen the log, and return the seconds taken."""
     left = list(range(options.commands))
     callers = FEW if options.keep else CALLERS
     note = "x" * min(Limits().note_chars, LOG_BYTES // options.commands)
@@ -101,23 +101,22 @@ def store_bytes(server: ServerProcess) -> int:
 
 
 def succeeded(found: dict[str, Any]) -> bool:
-    told = found["come_back"]
+    data = found["come_back"]
     return bool(
-        told["by_snapshot"]
-        and len(told["digests"]) == len(told["state_digests"]) == 1
-        and told["servers"] == 3
-        and told["seq_after"] - told["seq_before"] == told["commands"]
+        data["by_snapshot"]
+        and len(data["digests"]) == len(data["state_digests"]) == 1
+        and data["servers"] == 3
+        and data["seq_after"] - data["seq_before"] == data["commands"]
     )
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["come_back"]
-    how = "by snapshot" if told["by_snapshot"] else "WITHOUT A SNAPSHOT"
-    same = "equal" if len(told["digests"]) == len(told["state_digests"]) == 1 else "DIFFERENT"
+    data = found["come_back"]
+    how = "from a snapshot" if data["by_snapshot"] else "WITHOUT A SNAPSHOT"
+    same = "equal" if len(data["digests"]) == len(data["state_digests"]) == 1 else "DIFFERENT"
     print(
-        f"away for {told['commands']:,} commands, written in {told['written_s']:,} s "
-        f"(seq {told['seq_before']:,} to {told['seq_after']:,});\n"
-        f"back {how} of {told['store_mb']} MB: it knew the leader {told['ready_s']} s after its "
-        f"start, and had everything after {told['back_s']} s; digests {same}: "
-        f"{', '.join(told['digests'])}"
+        f"the server missed {data['commands']:,} commands, written in {data['written_s']:,} s "
+        f"(seq {data['seq_before']:,} to {data['seq_after']:,})\nit caught up {how} (store: "
+        f"{data['store_mb']} MB): ready after {data['ready_s']} s, up to date after "
+        f"{data['back_s']} s\ndigests are {same}: {', '.join(data['digests'])}"
     )

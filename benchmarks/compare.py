@@ -1,6 +1,6 @@
-"""distinv and its peers at the same work, in turns, on this machine.
+"""Compares distinv with its peers on the same workload, in interleaved rounds.
 
-In every round each peer is started, idles, and gets the same callers one after the other.
+In each round, every peer is started, measured while idle, and then put under each load in turn.
 """
 
 from __future__ import annotations
@@ -25,23 +25,23 @@ CALLERS = (1, 8, 64, 512)
 QUICK_CALLERS = (1, 64, 512)
 READERS = 64
 SETTLE_S = 0.5
-"""After the start, before a server is called idle."""
+"""Time to wait after startup before measuring idle CPU usage."""
 
 Kind: TypeAlias = tuple[Work, int]
 
 
 @define(eq=False)
 class Rounds:
-    """What one peer did, by round."""
+    """The measurements of one peer, by round."""
 
     peer: Peer
     loops: dict[Kind, dict[int, Loop]] = field(factory=dict)
     silent: list[str] = field(factory=list)
-    """Where nobody had an answer as long as a loop lasted."""
+    """Descriptions of the measurements in which no response arrived."""
     idle_percent: list[float] = field(factory=list)
-    """Of one core, of one server on average."""
+    """Average idle CPU usage per server, in percent of one core."""
     peak_mb: list[float] = field(factory=list)
-    """Of the server that had most."""
+    """Highest peak memory of any server."""
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -53,12 +53,12 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
     peers = [each.peer for each in rounds.values()]
     absent = await turns.in_turns(peers, options, loads, take_turn)
-    there = [each for name, each in rounds.items() if name not in absent]
-    return {"compare": tell(there) | {"absent": absent, "rounds": options.rounds}}
+    present = [each for name, each in rounds.items() if name not in absent]
+    return {"compare": summarize(present) | {"absent": absent, "rounds": options.rounds}}
 
 
 def chosen(options: argparse.Namespace) -> list[Peer]:
-    """Raises KeyError for a name that is none; distinv is always among them."""
+    """Return the peers selected by `--peers`, always including distinv."""
     names = options.peers or PEERS
     return [peer for name, peer in PEERS.items() if name in names or name == "distinv"]
 
@@ -90,7 +90,7 @@ def kinds_of(peer: Peer, options: argparse.Namespace) -> list[Kind]:
 
 
 async def idle(servers: Servers, seconds: float) -> float:
-    """The share of one core that one server takes when nobody asks it, in percent."""
+    """Return the average CPU usage of an idle server, in percent of one core."""
     await anyio.sleep(SETTLE_S)
     pids = servers.pids
     before, began = [family_cpu_us(pid) for pid in pids], time.perf_counter()
@@ -99,10 +99,10 @@ async def idle(servers: Servers, seconds: float) -> float:
     return spent / len(pids) / (time.perf_counter() - began) / 1e4
 
 
-# --- what comes out -----------------------------------------------------------------------------
+# --- Results ------------------------------------------------------------------------------------
 
 
-def tell(rounds: Sequence[Rounds]) -> dict[str, Any]:
+def summarize(rounds: Sequence[Rounds]) -> dict[str, Any]:
     ours = next((each.loops for each in rounds if each.peer.name == "distinv"), {})
     return {
         "peers": {
@@ -130,16 +130,17 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["compare"]
+    data = found["compare"]
     print(
-        "three servers and the callers on this machine, one sku changed or read at a time; median\n"
-        f"(lowest-highest) of {told['rounds']} rounds in turns; us: processor time for one, of all "
-        "servers\nand of the callers; distinv: how many times the peer's rate\n"
+        "Three servers and the callers share one machine. Each request updates or reads one SKU.\n"
+        f"Median (min-max) of {data['rounds']} interleaved rounds.\n"
+        "server µs, caller µs: CPU time per request of all servers and of all callers.\n"
+        "rate ratio: distinv / peer, computed per round.\n"
     )
-    print(f"{'':<19}{'callers':>8}  {'':<17}{'per s':>25}{'p50 ms':>22}{'p99 ms':>22}", end="")
-    print(f"{'servers us':>11}{'callers us':>11}{'distinv':>20}")
+    print(f"{'':<19}{'callers':>8}  {'':<17}{'requests/s':>25}{'p50 ms':>22}{'p99 ms':>22}", end="")
+    print(f"{'server µs':>11}{'caller µs':>11}{'rate ratio':>20}")
     last = None
-    for row in told["rows"]:
+    for row in data["rows"]:
         kind = (row["what"], row["callers"])
         if kind != last:
             print()
@@ -150,12 +151,12 @@ def show(found: dict[str, Any]) -> None:
         print(f"{row['servers_us']['median']:>11,.0f}{row['callers_us']['median']:>11,.0f}", end="")
         ours = row["peer"] == "distinv" or "times_per_s" not in row
         print(f"{'' if ours else show_figures(row['times_per_s']):>20}")
-    print(f"\n{'one server':<19}{'idle, % of a core':>22}{'most memory, MB':>22}")
-    for name, peer in told["peers"].items():
+    print(f"\n{'per server':<19}{'idle CPU, % of a core':>22}{'peak memory, MB':>22}")
+    for name, peer in data["peers"].items():
         print(f"{name:<19}{show_figures(peer['idle_percent']):>22}", end="")
         print(f"{show_figures(peer['peak_mb']):>22}")
-    for name, peer in told["peers"].items():
+    for name, peer in data["peers"].items():
         if peer["silent"]:
-            print(f"no answer within a round from {name}: {'; '.join(peer['silent'])}")
-    for name, reason in told["absent"].items():
-        print(f"without {name}: {reason}")
+            print(f"no response from {name} during: {'; '.join(peer['silent'])}")
+    for name, reason in data["absent"].items():
+        print(f"skipped {name}: {reason}")

@@ -1,4 +1,4 @@
-"""Many contexts as one."""
+"""A helper for entering several async context managers together."""
 
 from __future__ import annotations
 
@@ -13,6 +13,6 @@ Entered = TypeVar("Entered")
 async def entered(
     contexts: Iterable[AbstractAsyncContextManager[Entered]],
 ) -> AsyncIterator[list[Entered]]:
-    """Enter them in turn; all are left, whichever of them fails."""
+    """Enter the contexts in order, and exit all of them even if one fails."""
     async with AsyncExitStack() as stack:
         yield [await stack.enter_async_context(context) for context in contexts]

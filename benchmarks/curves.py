@@ -1,6 +1,6 @@
-"""What distinv costs as one thing grows, everything else being equal.
+"""Scaling curves, which measure distinv while varying one parameter.
 
-Each curve has its points measured in turns, round by round, by 64 callers.
+The points of each curve are measured in interleaved rounds, with 64 callers.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ from distinv.testing.processes import ServerProcesses
 CALLERS = 64
 COMPARED = ("per_s", "servers_us")
 Point: TypeAlias = int | float | str
-Found: TypeAlias = dict[Point, list[load.Round]]
+RoundsByPoint: TypeAlias = dict[Point, list[load.Round]]
 
 
 @frozen
 class Curve:
-    """A part of the suite: one thing that grows."""
+    """A part of the suite that varies one parameter."""
 
     name: str
     what: str
-    """Of the points, for the head of the table and the plot's axis."""
+    """Name of the parameter, used in the table heading and as the plot's axis label."""
     points: Sequence[Point]
     quick: Sequence[Point]
-    run: Callable[[argparse.Namespace, Sequence[Point]], Awaitable[Found]]
-    rate: str = "updates per s"
+    run: Callable[[argparse.Namespace, Sequence[Point]], Awaitable[RoundsByPoint]]
+    rate: str = "updates/s"
 
     async def measure(self, options: argparse.Namespace) -> dict[str, Any]:
         points = self.quick if options.quick else self.points
@@ -50,7 +50,7 @@ class Curve:
                 "what": self.what,
                 "rate": self.rate,
                 "rounds": options.curve_rounds,
-                "rows": [{"point": point} | tell(rounds[point]) for point in points],
+                "rows": [{"point": point} | summarize(rounds[point]) for point in points],
             }
         }
 
@@ -58,10 +58,13 @@ class Curve:
         return all(row["per_s"]["median"] > 0 for row in found[self.name]["rows"])
 
     def show(self, found: dict[str, Any]) -> None:
-        told = found[self.name]
-        print(f"by {told['what']}, {CALLERS} callers; rounds: {told['rounds']}\n")
-        print(f"{'':>12}{told['rate']:>28}{'p50 ms':>20}{'p99 ms':>20}{'servers us':>22}")
-        for row in told["rows"]:
+        data = found[self.name]
+        print(
+            f"Parameter: {data['what']}. {CALLERS} callers; median (min-max) of {data['rounds']} "
+            "rounds.\nserver µs: CPU time per request, summed over all servers.\n"
+        )
+        print(f"{'':>12}{data['rate']:>28}{'p50 ms':>20}{'p99 ms':>20}{'server µs':>22}")
+        for row in data["rows"]:
             point = row["point"] if isinstance(row["point"], str) else f"{row['point']:,}"
             rate, p50, p99, cost = (
                 show_figures(row[name]) for name in ("per_s", "p50_ms", "p99_ms", "servers_us")
@@ -69,21 +72,21 @@ class Curve:
             print(f"{point:>12}{rate:>28}{p50:>20}{p99:>20}{cost:>22}")
 
 
-def tell(rounds: Sequence[load.Round]) -> dict[str, Any]:
-    """The summaries, and what two points can be compared by within a round."""
-    told: dict[str, Any] = {
+def summarize(rounds: Sequence[load.Round]) -> dict[str, Any]:
+    """Summarize the rounds, keeping the per-round values needed to compute ratios."""
+    data: dict[str, Any] = {
         field.name: summary([asdict(each)[field.name] for each in rounds])
         for field in fields(load.Round)
     }
     by_round = {name: [round(getattr(each, name), 2) for each in rounds] for name in COMPARED}
-    return told | {"by_round": by_round}
+    return data | {"by_round": by_round}
 
 
 @asynccontextmanager
 async def cluster(
     options: argparse.Namespace, count: int = 3, **settings: Any
 ) -> AsyncIterator[tuple[ServerProcesses, InventoryClient]]:
-    """Servers of their own, in a new directory, and one client."""
+    """Start a cluster in a temporary directory, and yield its servers and a client."""
     with TemporaryDirectory(dir=options.directory, prefix="curve-") as directory:
         async with (
             ServerProcesses(
@@ -99,13 +102,13 @@ async def cluster(
             yield servers, inventory
 
 
-async def anew(
+async def on_fresh_clusters(
     options: argparse.Namespace,
     points: Sequence[Point],
     settings: Callable[[Point], dict[str, Any]],
-) -> Found:
-    """A new cluster for each figure, with what `settings` says."""
-    rounds: Found = {point: [] for point in points}
+) -> RoundsByPoint:
+    """Measure each point on a fresh cluster configured by `settings`."""
+    rounds: RoundsByPoint = {point: [] for point in points}
     for _ in range(options.curve_rounds):
         for point in points:
             async with cluster(options, **settings(point)) as (servers, inventory):
@@ -117,16 +120,16 @@ async def anew(
     return rounds
 
 
-async def by_servers(options: argparse.Namespace, points: Sequence[Point]) -> Found:
-    return await anew(options, points, lambda count: {"count": count})
+async def by_servers(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
+    return await on_fresh_clusters(options, points, lambda count: {"count": count})
 
 
-async def by_loss(options: argparse.Namespace, points: Sequence[Point]) -> Found:
-    return await anew(options, points, lambda percent: {"loss": float(percent) / 100})
+async def by_loss(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
+    return await on_fresh_clusters(options, points, lambda percent: {"loss": float(percent) / 100})
 
 
-async def by_lines(options: argparse.Namespace, points: Sequence[Point]) -> Found:
-    """Orders of so many lines, on one cluster."""
+async def by_lines(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
+    """Measure orders with different numbers of lines, on one cluster."""
 
     def order_of(lines: int) -> load.Work:
         skus, count = workload.SKUS, len(workload.SKUS)
@@ -137,7 +140,7 @@ async def by_lines(options: argparse.Namespace, points: Sequence[Point]) -> Foun
 
         return order
 
-    rounds: Found = {point: [] for point in points}
+    rounds: RoundsByPoint = {point: [] for point in points}
     async with cluster(options) as (servers, inventory):
         await load.stock_up(inventory)
         for _ in range(options.curve_rounds):
@@ -148,21 +151,22 @@ async def by_lines(options: argparse.Namespace, points: Sequence[Point]) -> Foun
     return rounds
 
 
-async def by_skus(options: argparse.Namespace, points: Sequence[Point]) -> Found:
-    """A server for each size; updates of skus at random, so that most are in no cache.
+async def by_skus(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
+    """Measure updates of random SKUs, which mostly miss the cache, at each inventory size.
 
-    One server alone: three would do the same work three times, and be filled for minutes.
+    Each size uses a single server, because three would repeat the same work and take minutes to
+    fill.
     """
 
     def receiving(skus: int) -> load.Work:
-        chance = Random(1)
+        random = Random(1)
 
         async def receive(inventory: InventoryClient, _: str) -> None:
-            await inventory.receive({f"SKU-{chance.randrange(skus):07}": 1})
+            await inventory.receive({f"SKU-{random.randrange(skus):07}": 1})
 
         return receive
 
-    rounds: Found = {point: [] for point in points}
+    rounds: RoundsByPoint = {point: [] for point in points}
     async with AsyncExitStack() as stack:
         clusters = {}
         for point in points:
@@ -176,9 +180,9 @@ async def by_skus(options: argparse.Namespace, points: Sequence[Point]) -> Found
     return rounds
 
 
-async def by_backend(options: argparse.Namespace, points: Sequence[Point]) -> Found:
-    """Servers and callers on the same one; each figure from a run of the suite of its own."""
-    rounds: Found = {point: [] for point in points}
+async def by_backend(options: argparse.Namespace, points: Sequence[Point]) -> RoundsByPoint:
+    """Measure each backend in a subprocess, so that servers and callers both use it."""
+    rounds: RoundsByPoint = {point: [] for point in points}
     for _ in range(options.curve_rounds):
         for point in points:
             command = [
@@ -194,12 +198,10 @@ async def by_backend(options: argparse.Namespace, points: Sequence[Point]) -> Fo
 
 
 SERVERS = Curve("servers", "number of servers", (1, 3, 5, 7), (1, 3, 5), by_servers)
-LINES = Curve(
-    "lines", "lines of an order", (1, 5, 20, 100, 500), (1, 20, 100), by_lines, "lines per s"
-)
+LINES = Curve("lines", "lines per order", (1, 5, 20, 100, 500), (1, 20, 100), by_lines, "lines/s")
 SKUS = Curve(
-    "skus", "number of skus", (1_000, 10_000, 100_000, 1_000_000), (1_000, 50_000), by_skus
+    "skus", "number of SKUs", (1_000, 10_000, 100_000, 1_000_000), (1_000, 50_000), by_skus
 )
-LOSS = Curve("loss", "datagrams lost, percent", (0, 1, 5, 10, 20), (0, 10, 20), by_loss)
+LOSS = Curve("loss", "packet loss (%)", (0, 1, 5, 10, 20), (0, 10, 20), by_loss)
 BACKENDS = Curve("backends", "event loop", ("asyncio", "trio"), ("asyncio", "trio"), by_backend)
 CURVES = (SERVERS, LINES, SKUS, LOSS, BACKENDS)

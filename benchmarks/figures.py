@@ -1,4 +1,4 @@
-"""Many measurements in three numbers, and how they are shown."""
+"""Summary statistics and their formatting."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TypeAlias
 MEGABYTE = 1 << 20
 
 Figures: TypeAlias = dict[str, float]
-"""median, min and max of some measurements."""
+"""The median, min and max of a set of measurements."""
 
 
 def summary(values: Sequence[float]) -> Figures:
@@ -28,12 +28,12 @@ def show_figures(figures: Figures) -> str:
 
 
 def quantile(values: Sequence[float], part: float) -> float:
-    """Of nothing, 0."""
+    """Return the given quantile, or 0 if there are no values."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(part * len(ordered)))] if ordered else 0.0
 
 
 def longest_gap_ms(times_s: Sequence[float], begin: float, end: float) -> float:
-    """The longest time without any of these within a span, its ends included."""
+    """Return the longest interval between `begin` and `end` that contains none of `times_s`."""
     inside = [begin, *(time for time in sorted(times_s) if begin <= time <= end), end]
     return 1_000 * max(later - earlier for earlier, later in pairwise(inside))

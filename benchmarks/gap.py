@@ -1,7 +1,7 @@
-"""For how long nothing can be written when the leader is killed, and when it returns.
+"""Measures how long writes stall when the leader is killed and when it rejoins.
 
-The same is done to distinv and to etcd, in turns: writers write, the leader gets SIGKILL, and once
-there are answers again it is started anew.
+distinv and etcd take turns. Under write load, the leader is killed with SIGKILL and is restarted
+once responses resume.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ from benchmarks.turns import first_of
 WRITERS = 8
 KILLABLE = ("distinv", "etcd")
 QUIET_S = 0.5
-"""Of service on either side of an event. What was measured does not depend on the next one."""
-ECHO_S = 0.02
-"""For so long after a kill answers may still arrive that were sent before."""
+"""Period of normal service before and after each event, which keeps the events independent."""
+IN_FLIGHT_S = 0.02
+"""Time after a kill during which responses sent before it may still arrive."""
 STEP_S = 0.05
-"""Of the timeline; what is left of the last one is not shown."""
+"""Bucket width of the timeline. A final partial bucket is dropped."""
 
 
 @frozen
 class Kill:
     killed_ms: float
-    """The longest time without an answer around the kill."""
+    """Longest time without a response around the kill."""
     returned_ms: float
-    """The same while the killed server started again and caught up."""
+    """Longest time without a response while the killed server restarted and caught up."""
     per_s: Sequence[float]
-    """Answers in each step, from `QUIET_S` before the kill until the server has returned."""
+    """Response rate per bucket, from `QUIET_S` before the kill until the server has rejoined."""
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -58,7 +58,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             for name, servers in list(running.items()):
                 try:
                     kills.setdefault(name, []).append(await kill(servers))
-                except Exception as error:  # of whichever client the peer has
+                except Exception as error:  # Each peer's client has its own exception types.
                     if name == "distinv":
                         raise
                     del running[name]
@@ -67,26 +67,26 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         "write_gap_ms": {
             "kills": options.kills,
             "absent": absent,
-            "peers": {name: tell(each) for name, each in kills.items()},
+            "peers": {name: summarize(each) for name, each in kills.items()},
         }
     }
 
 
 async def kill(servers: KillableServers) -> Kill:
-    """Kill the leader once, under load, and start it again."""
+    """Kill the leader once under load, then restart it."""
     async with servers.load("updates", WRITERS) as load:
-        await answers_after(load, time.time())
+        await wait_for_response(load, time.time())
         began = time.time()
         await anyio.sleep(QUIET_S)
         await servers.kill_leader()
         gone = time.time()
-        await answers_after(load, gone + ECHO_S)
+        await wait_for_response(load, gone + IN_FLIGHT_S)
         await anyio.sleep(QUIET_S)
         restarted = time.time()
         await servers.restart()
         await anyio.sleep(QUIET_S)
         end = time.time()
-    times = [at for at, _ in load.answers()]
+    times = [at for at, _ in load.responses()]
     return Kill(
         longest_gap_ms(times, began, restarted),
         longest_gap_ms(times, restarted, end),
@@ -94,15 +94,15 @@ async def kill(servers: KillableServers) -> Kill:
     )
 
 
-async def answers_after(load: Load, moment: float) -> None:
+async def wait_for_response(load: Load, moment: float) -> None:
     async def answered() -> bool:
-        return any(at > moment for at, _ in load.answers()[-WRITERS:])
+        return any(at > moment for at, _ in load.responses()[-WRITERS:])
 
-    await until(answered, "no update is answered")
+    await until(answered, "no update succeeded")
 
 
 def steps(times: Sequence[float], begin: float, end: float) -> list[float]:
-    """Answers per second in each step of a span."""
+    """Return the responses per second in each bucket between `begin` and `end`."""
     counts = [0] * (int((end - begin) / STEP_S) + 1)
     for at in times:
         if begin <= at < end:
@@ -110,7 +110,7 @@ def steps(times: Sequence[float], begin: float, end: float) -> list[float]:
     return [round(count / STEP_S) for count in counts[:-1]]
 
 
-def tell(kills: Sequence[Kill]) -> dict[str, Any]:
+def summarize(kills: Sequence[Kill]) -> dict[str, Any]:
     gaps = [each.killed_ms for each in kills]
     usual = sorted(kills, key=lambda each: each.killed_ms)[len(kills) // 2]
     return {
@@ -125,11 +125,14 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["write_gap_ms"]
-    print(f"write gap over {told['kills']} leader kills, {WRITERS} writers, ms:")
-    print(f"{'':<12}{'leader killed':>24}{'p99':>8}{'server returned':>24}")
-    for name, gaps in told["peers"].items():
+    data = found["write_gap_ms"]
+    print(
+        f"Longest time without a completed write, in ms. {WRITERS} writers; median (min-max) of "
+        f"{data['kills']} leader kills.\n"
+    )
+    print(f"{'':<12}{'leader killed':>24}{'p99':>8}{'server rejoins':>24}")
+    for name, gaps in data["peers"].items():
         killed, returned = show_figures(gaps["killed"]), show_figures(gaps["returned"])
         print(f"{name:<12}{killed:>24}{gaps['killed']['p99']:>8,.0f}{returned:>24}")
-    for name, reason in told["absent"].items():
-        print(f"without {name}: {reason}")
+    for name, reason in data["absent"].items():
+        print(f"skipped {name}: {reason}")

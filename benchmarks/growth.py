@@ -1,8 +1,9 @@
-"""What a command costs a store whose ledger grows: processor time of applying it, no network.
+"""Measures the CPU time to apply a command as the ledger grows, without any networking.
 
-The store is a server's: committed entries of 64 commands go in, and it is flushed and checkpointed
-as often as a server does. The commands are a shop's: most sell, some reserve and fulfill, some come
-with an idempotency key, whose random place in the table is what could grow dear.
+The store is driven as in a server, with committed entries of 64 commands and the same flush and
+checkpoint schedule. Most commands are sales, some reserve or fulfill, and some carry an idempotency
+key. Those keys are inserted at random positions in their table, which could become expensive as it
+grows.
 """
 
 from __future__ import annotations
@@ -27,16 +28,16 @@ from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_b
 SKUS = 5_000
 BATCH = 64
 WINDOW = BATCH * 120
-"""Commands that one figure is of: they bear some flushes, and the checkpoint these call for."""
+"""Commands per measurement, enough to include several flushes and a checkpoint."""
 SIZES = (10_000, 100_000, 1_000_000)
 TURNS = 3
-"""Of all sizes, for each round that the suite is told to take."""
+"""Measurements of each size per requested round."""
 SLACK = 1.2
-"""A ledger that has outgrown its size by this is begun anew."""
+"""A ledger that exceeds its nominal size by this factor is rebuilt."""
 
 
 class Shop:
-    """A store, and a stream of commands for it."""
+    """A store and a generator of commands for it."""
 
     def __init__(self, path: Path) -> None:
         self.machine = StateMachine(str(path))
@@ -51,8 +52,8 @@ class Shop:
         self._skus = skus
 
     def sell(self, count: int) -> float:
-        """So many commands of a busy day; the processor time of one, in microseconds."""
-        batches = [self._encoded(list(self._day())) for _ in range(count // BATCH)]
+        """Apply `count` typical commands and return the CPU time per command, in microseconds."""
+        batches = [self._encoded(list(self._batch())) for _ in range(count // BATCH)]
         began = process_time()
         for batch in batches:
             self._apply(batch)
@@ -61,15 +62,15 @@ class Shop:
     def run(self, commands: list[Call[Any]]) -> None:
         self._apply(self._encoded(commands))
 
-    def _day(self) -> Iterator[Call[Any]]:
+    def _batch(self) -> Iterator[Call[Any]]:
         random, last = self._random, self.machine._tables.reservations.rows.last
-        for place in range(BATCH):
+        for index in range(BATCH):
             sku = random.choice(self._skus)
-            if place % 8 == 0:
+            if index % 8 == 0:
                 yield calls.reserve({sku: 1}, ttl=10**6)
-            elif place % 8 == 1 and last > place:
-                yield calls.fulfill(last - place // 8)
-            elif place % 8 == 2:
+            elif index % 8 == 1 and last > index:
+                yield calls.fulfill(last - index // 8)
+            elif index % 8 == 2:
                 yield calls.receive({sku: 1}, idempotency_key=f"{random.getrandbits(64):x}")
             else:
                 yield calls.ship({sku: 1})
@@ -96,14 +97,14 @@ class Shop:
 
 
 class Shops:
-    """One for every size of the ledger, measured in turns: a machine's mood hits them alike."""
+    """One shop per ledger size, measured in turn so that machine noise affects all equally."""
 
     def __init__(self, sizes: tuple[int, ...], folder: str) -> None:
         self._folder = Path(folder)
         self._shops = {size: self._grown(size) for size in sizes}
 
     def round(self) -> dict[int, float]:
-        """What a command costs at each size."""
+        """Return the CPU time per command at each size."""
         for size, shop in self._shops.items():
             if shop.machine.seq > SLACK * size:
                 shop.machine.close()
@@ -145,8 +146,8 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["growth"]
-    print("processor time to apply one command, us:")
-    for size, figures in told["command_us"].items():
+    data = found["growth"]
+    print("CPU time to apply one command, in µs:")
+    for size, figures in data["command_us"].items():
         print(f"  with {int(size):>9,} entries in the ledger  {show_figures(figures)}")
-    print(f"  the last is {show_figures(told['ratio'])} times the first, round by round")
+    print(f"  largest / smallest ledger, computed per round: {show_figures(data['ratio'])}")

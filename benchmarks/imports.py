@@ -1,7 +1,6 @@
-"""A large file into three servers: lines a second, and the most memory that anybody needs.
+"""Measures the throughput and peak memory of importing a large file into three servers.
 
-The importer is `distinv import` in a process of its own. The file is made here: lines of goods
-received, of random skus.
+`distinv import` runs in a separate process. The generated file contains deliveries of random SKUs.
 """
 
 from __future__ import annotations
@@ -76,33 +75,33 @@ def write_files(folder: Path, lines: int) -> tuple[Path, Path]:
 async def run(
     servers: ServerProcesses, path: Path, kind: str, import_id: str
 ) -> tuple[dict[str, Any], int]:
-    """Import a file: the report, and the most memory that it took."""
+    """Import a file and return the report and the importer's peak memory in bytes."""
     command = [sys.executable, "-m", "distinv", "import", str(path), "--kind", kind]
     command += ["--import-id", import_id, "--json", *servers.client_arguments]
 
     def wait() -> tuple[dict[str, Any], int]:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         assert process.stdout is not None
-        told = process.stdout.read()
+        output = process.stdout.read()
         _, status, used = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
-        assert process.returncode == 0, told
-        return json.loads(told.splitlines()[-1]), used.ru_maxrss * 1_024
+        assert process.returncode == 0, output
+        return json.loads(output.splitlines()[-1]), used.ru_maxrss * 1_024
 
     return await anyio.to_thread.run_sync(wait)
 
 
 def succeeded(found: dict[str, Any]) -> bool:
-    told = found["import"]
-    return bool(told["each_line_once"]) and len(told["digests"]) == 1
+    data = found["import"]
+    return bool(data["each_line_once"]) and len(data["digests"]) == 1
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["import"]
+    data = found["import"]
     print(
-        f"{told['lines']:,} lines imported {told['rounds']} times: "
-        f"{show_figures(told['lines_per_s'])} lines a second, "
-        f"{'each once' if told['each_line_once'] else 'NOT EACH ONCE'}\n"
-        f"most memory, MB: importer {show_figures(told['importer_mb'])}, "
-        f"a server {show_figures(told['servers_mb'])}"
+        f"{data['lines']:,} lines imported {data['rounds']} times: "
+        f"{show_figures(data['lines_per_s'])} lines/s, "
+        f"{'all' if data['each_line_once'] else 'NOT ALL'} applied exactly once\npeak memory in "
+        f"MB: importer {show_figures(data['importer_mb'])}, server "
+        f"{show_figures(data['servers_mb'])}"
     )

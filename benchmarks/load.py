@@ -1,4 +1,4 @@
-"""Closed loops: so many callers, each of whom asks again as soon as it has its answer."""
+"""Closed-loop load, in which each caller sends its next request as soon as it has a response."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ from distinv import InventoryClient, calls
 from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import wait_until
 
-PATIENCE_S = 600.0
+TIMEOUT_S = 600.0
 WARM_UP_S = 0.3
-"""Connections are open, and every path of the program has been taken."""
+"""Unmeasured time at the start of a round, to open connections and warm up all code paths."""
 
 Work: TypeAlias = Callable[[InventoryClient, str], Awaitable[Any]]
 
 
 @frozen
 class Round:
-    """One closed loop over some seconds."""
+    """The results of one round of closed-loop load."""
 
     per_s: float
     p50_ms: float
     p99_ms: float
     leader_us: float
-    """Processor time of the leader for one call."""
+    """The leader's CPU time per call."""
     follower_us: float
-    """Of one follower, on average."""
+    """A follower's average CPU time per call."""
     servers_us: float
-    """Of all servers together."""
+    """CPU time per call, summed over all servers."""
     client_us: float
-    """Of the process with all callers."""
+    """CPU time per call of the process that runs the callers."""
 
 
 def many_clients(
@@ -49,7 +49,7 @@ def many_clients(
 
 
 async def stock_up(inventory: InventoryClient) -> None:
-    """Enough of everything for as long as a benchmark lasts."""
+    """Create all SKUs with enough stock to outlast any benchmark."""
     await inventory.execute([calls.put_item(sku) for sku in SKUS])
     await inventory.receive(dict.fromkeys(SKUS, PLENTY), reference="opening")
 
@@ -70,20 +70,20 @@ async def run_round(
     seconds: float,
     warm_up_s: float = WARM_UP_S,
 ) -> Round:
-    """`callers` tasks, evenly over the clients, for so many seconds after warming up."""
+    """Run `callers` tasks, spread evenly over the clients, for `seconds` after a warm-up."""
     took_ns: list[int] = []
     begin = time.perf_counter_ns() + int(warm_up_s * 1e9)
     end = begin + int(seconds * 1e9)
 
     async def call(number: int) -> None:
         client, clock = clients[number % len(clients)], time.perf_counter_ns
-        turn, asked = number * STRIDE, clock()
-        while asked < end:
+        turn, sent_at = number * STRIDE, clock()
+        while sent_at < end:
             await work(client, SKUS[turn % len(SKUS)])
             turn, answered = turn + 1, clock()
             if begin <= answered < end:
-                took_ns.append(answered - asked)
-            asked = answered
+                took_ns.append(answered - sent_at)
+            sent_at = answered
 
     leader = await leader_of(servers, clients[0])
     followers = [server for server in servers.running if server is not leader]
@@ -109,18 +109,21 @@ async def run_round(
 
 
 async def leader_of(servers: ServerProcesses, inventory: InventoryClient) -> ServerProcess:
-    """By the list that the servers push: asking them costs a digest of everything. A client that
-    has nothing to say for half a minute is told no more. On a shared log: the client's server."""
+    """Return the leader or, with a shared log, the client's current server.
+
+    This uses the server list pushed to the client, because a status request would compute a full
+    digest. A client that is idle for half a minute stops receiving the list.
+    """
 
     def names() -> list[str]:
         return [
             s.name for s in inventory.servers if (s.home if servers.log else s.role == "leader")
         ]
 
-    await wait_until(lambda: bool(names()), PATIENCE_S, "nobody leads")
+    await wait_until(lambda: bool(names()), TIMEOUT_S, "there is no leader")
     return servers[names()[0]]
 
 
 def _at(sorted_ns: Sequence[int], part: float) -> float:
-    """The quantile in milliseconds; of nothing, 0."""
+    """Return the given quantile in milliseconds, or 0 if there are no values."""
     return sorted_ns[int(part * len(sorted_ns))] / 1e6 if sorted_ns else 0.0

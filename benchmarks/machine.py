@@ -1,4 +1,4 @@
-"""What the machine is, and what processes cost on it. Linux tells it under /proc."""
+"""Machine details and the resource usage of processes, read from Linux's /proc."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _SYNC_BYTES = 4_096
 
 
 def describe() -> dict[str, Any]:
-    """The machine in a few words: figures from two machines cannot be compared without them."""
+    """Return the machine details needed to interpret the results."""
     return {
         "cores": os.cpu_count(),
         "cpu": _cpu_model(),
@@ -26,11 +26,12 @@ def describe() -> dict[str, Any]:
     }
 
 
-def in_words(about: dict[str, Any]) -> str:
-    """What `describe` has found."""
+def format_description(about: dict[str, Any]) -> str:
+    """Format the result of `describe` as text."""
     return (
-        f"{about['cores']} cores ({about['cpu']}), Python {about['python']}, {about['system']},\n"
-        f"fdatasync {about['fdatasync_us']} us, load average {about['load_average']} at the start"
+        f"{about['cores']} cores ({about['cpu']}), Python {about['python']}, "
+        f"{about['system']},\nfdatasync {about['fdatasync_us']} µs, initial load average "
+        f"{about['load_average']}"
     )
 
 
@@ -43,7 +44,7 @@ def _cpu_model() -> str:
 
 
 def _fdatasync_us() -> int:
-    """The median of small writes over a file that has its size already, as the journal's."""
+    """Return the median time to write and sync a block of a preallocated file, like the journal."""
     took = []
     with tempfile.TemporaryFile(buffering=0) as file:
         file.write(bytes(_SYNC_BYTES * _SYNCS))
@@ -58,12 +59,12 @@ def _fdatasync_us() -> int:
 
 
 def resident_bytes(pid: int) -> int:
-    """The physical memory that a process has now."""
+    """Return the current resident memory of a process."""
     return _status_bytes(pid, "VmRSS:")
 
 
 def peak_bytes(pid: int) -> int:
-    """The most physical memory that it has had so far."""
+    """Return the peak resident memory of a process."""
     return _status_bytes(pid, "VmHWM:")
 
 
@@ -71,16 +72,16 @@ def _status_bytes(pid: int, name: str) -> int:
     for line in Path(f"/proc/{pid}/status").read_text().splitlines():
         if line.startswith(name):
             return int(line.split()[1]) * 1_024
-    raise ProcessLookupError(f"process {pid} has ended")
+    raise ProcessLookupError(f"process {pid} has exited")
 
 
 def cpu_us(pid: int) -> int:
-    """The processor time, user and system, that a process has used so far."""
+    """Return the user and system CPU time that a process has used."""
     return _cpu_us(pid, own=True)
 
 
 def family_cpu_us(pid: int) -> int:
-    """That of a process and of all that it has started: some servers have one for a connection."""
+    """Return the CPU time of a process and its descendants; some servers fork per connection."""
     children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     return _cpu_us(pid, own=False) + sum(map(_family_member_us, children))
 
@@ -89,11 +90,11 @@ def _family_member_us(pid: str) -> int:
     try:
         return family_cpu_us(int(pid))
     except (FileNotFoundError, ProcessLookupError):
-        return 0  # it has just ended
+        return 0  # The process has just exited.
 
 
 def _cpu_us(pid: int, *, own: bool) -> int:
-    """`own`: without the children that have ended."""
+    """Return a process's CPU time, including its exited children unless `own` is true."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     ticks = sum(map(int, fields[11 : 13 if own else 15]))
     return ticks * 1_000_000 // os.sysconf("SC_CLK_TCK")

@@ -1,4 +1,4 @@
-"""What a server's memory holds with many levels."""
+"""Measures a server's memory usage with many stock levels."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from distinv.testing.processes import ServerProcesses
 
 @frozen
 class Memory:
-    """Resident bytes of each server."""
+    """Resident bytes of each server, before and after filling it."""
 
     empty: tuple[int, ...]
     full: tuple[int, ...]
 
 
 async def fill(servers: ServerProcesses, levels: int) -> Memory:
-    """Create so many skus, each with stock; the servers must be fresh."""
+    """Create `levels` stocked SKUs on fresh servers and return their memory usage."""
     empty = _resident(servers)
     async with servers.client("stockroom") as inventory:
         await stock(inventory, levels)
@@ -28,7 +28,7 @@ async def fill(servers: ServerProcesses, levels: int) -> Memory:
 
 
 async def stock(inventory: InventoryClient, levels: int, name: str = "Article") -> None:
-    """So many skus with something on hand, by as few commands as may be."""
+    """Create `levels` stocked SKUs with as few commands as possible."""
     step = Limits().lines_per_command
     for first in range(0, levels, step):
         skus = [f"SKU-{number:07}" for number in range(first, min(first + step, levels))]

@@ -1,9 +1,9 @@
-"""A store of a million levels: a blank server joins, a server restarts, and what both cost.
+"""Measures adding and restarting a server when the store has a million levels.
 
-Two servers begin: one votes, the other is a replica. They are filled by ordinary commands. Then
-callers write without a pause, each on skus at random, so that most of what they need is in no
-cache, while a third server is started with nothing but the cluster's name: it gets a snapshot,
-keeps up for a while, and three servers vote. At last it is stopped and started again.
+The cluster starts with one voter and one learner and is filled with ordinary commands. Callers then
+write continuously to random SKUs, which mostly miss the cache. Meanwhile, a third server is started
+with only the cluster's name. It installs a snapshot and keeps up with the log until the cluster has
+three voters. Finally, it is restarted.
 """
 
 from __future__ import annotations
@@ -30,33 +30,33 @@ CALLERS = 8
 LEVELS = 1_000_000
 SERVERS = 2
 NAME = "White hanging heart t-light holder"
-"""An ordinary name; with shorter ones the whole log would be kept, and nobody need a snapshot."""
+"""A realistic item name. With shorter names, the whole log would be kept and no snapshot sent."""
 QUIET_ROUNDS = 7
-"""Of writing before the newcomer is started, each as long as a round of the rates."""
-PATIENCE_S = 600.0
-LOOK_S = 0.002
+"""Length of the baseline measurement before the third server starts, in units of `--seconds`."""
+TIMEOUT_S = 600.0
+POLL_S = 0.002
 
 
 @define(eq=False)
 class Load:
-    """Callers that write, and when each of their calls began and was answered."""
+    """Writers that record the completion time and latency of each call."""
 
     levels: int
     stopping: bool = False
     answered: list[tuple[float, float]] = field(factory=list)
-    """When, and how many seconds it took."""
+    """Completion time and latency of each call, in seconds."""
 
     async def call(self, inventory: InventoryClient, number: int) -> None:
-        chance = Random(number)
+        random = Random(number)
         while not self.stopping:
-            sku = sku_of(chance.randrange(self.levels))
-            asked = perf_counter()
+            sku = sku_of(random.randrange(self.levels))
+            sent_at = perf_counter()
             await inventory.adjust({sku: 1}, reason="counted")
             now = perf_counter()
-            self.answered.append((now, now - asked))
+            self.answered.append((now, now - sent_at))
 
     def over(self, begin: float, end: float) -> dict[str, float]:
-        """What a caller saw in that span, if there was one."""
+        """Return statistics for the calls completed in a period, or {} if the period is empty."""
         if end <= begin:
             return {}
         inside = [took for at, took in self.answered if begin <= at <= end]
@@ -72,39 +72,39 @@ class Load:
 
 
 @define(eq=False)
-class Copying:
-    """When the leader's snapshot was in the making, as its directory shows; 0.0: it was not."""
+class SnapshotTransfer:
+    """Timestamps of a snapshot transfer, inferred from files and logs; 0.0 until observed."""
 
     directory: Path
     began: float = 0.0
     ended: float = 0.0
     received: float = 0.0
-    """When the newcomer's copy grew for the last time."""
+    """Time at which the new server's copy last grew."""
     installed: float = 0.0
-    """When the newcomer said that it goes on from it."""
+    """Time at which the new server logged that it had installed the snapshot."""
 
     newcomer: ServerProcess | None = None
 
     async def watch(self) -> None:
         size = 0
         while not self.installed:
-            there = any(self.directory.glob("snapshot-*"))
-            if there and not self.began:
+            present = any(self.directory.glob("snapshot-*"))
+            if present and not self.began:
                 self.began = perf_counter()
-            elif self.began and not self.ended and not there:
+            elif self.began and not self.ended and not present:
                 self.ended = perf_counter()
             newcomer = self.newcomer
             if self.ended and newcomer is not None:
-                now_there = size_of(newcomer.data_dir / "incoming.sqlite3")
-                if now_there > size:
-                    size, self.received = now_there, perf_counter()
+                current_size = size_of(newcomer.data_dir / "incoming.sqlite3")
+                if current_size > size:
+                    size, self.received = current_size, perf_counter()
                 if BY_SNAPSHOT in newcomer.log:
                     self.installed = perf_counter()
-            await anyio.sleep(LOOK_S)
+            await anyio.sleep(POLL_S)
 
 
 def size_of(path: Path) -> int:
-    """0 when it is not there, or not any more."""
+    """Return the size of a file, or 0 if it does not exist."""
     try:
         return path.stat().st_size
     except OSError:
@@ -125,46 +125,46 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             backend=options.backend,
             program=program_of(options),
         ) as servers,
-        servers.client("stockroom", timeout=PATIENCE_S) as inventory,
+        servers.client("stockroom", timeout=TIMEOUT_S) as inventory,
         servers.client("callers") as calling,
     ):
         empty = resident(servers)
         began, levels = perf_counter(), options.levels or LEVELS
         await stock(inventory, levels, NAME)
-        told: dict[str, Any] = {"levels": levels, "filled_s": perf_counter() - began}
+        data: dict[str, Any] = {"levels": levels, "filled_s": perf_counter() - began}
         leader = await leader_of(servers, inventory)
         await settled(inventory)
-        told["memory_mb"] = {"empty": empty, "filled": resident(servers)}
+        data["memory_mb"] = {"empty": empty, "filled": resident(servers)}
         load = Load(levels)
         async with anyio.create_task_group() as group:
             for number in range(CALLERS):
                 group.start_soon(load.call, calling, number)
-            await anyio.sleep(options.seconds)  # what is hot gets warm
+            await anyio.sleep(options.seconds)  # Warm up the caches.
             quiet = perf_counter()
             await anyio.sleep(QUIET_ROUNDS * options.seconds)
-            told |= await join(servers, calling, leader, load, quiet)
+            data |= await join(servers, calling, leader, load, quiet)
             await anyio.sleep(options.seconds)
             load.stopping = True
         newcomer = servers.servers[-1]
-        told["store_mb"] = round(store_bytes(newcomer) / MEGABYTE, 1)
-        told["memory_mb"]["joined"] = resident(servers)
-        told["memory_mb"]["peak"] = peak(servers)
+        data["store_mb"] = round(store_bytes(newcomer) / MEGABYTE, 1)
+        data["memory_mb"]["joined"] = resident(servers)
+        data["memory_mb"]["peak"] = peak(servers)
         await settled(calling)
-        told["restart_s"] = await restart(newcomer)
-        told["memory_mb"]["restarted"] = {newcomer.name: resident(servers)[newcomer.name]}
-        statuses = await servers.wait_converged(PATIENCE_S)
-    told["digests"] = sorted({status.digest for status in statuses})
-    told["filled_s"] = round(told["filled_s"], 1)
-    return {"million": told}
+        data["restart_s"] = await restart(newcomer)
+        data["memory_mb"]["restarted"] = {newcomer.name: resident(servers)[newcomer.name]}
+        statuses = await servers.wait_converged(TIMEOUT_S)
+    data["digests"] = sorted({status.digest for status in statuses})
+    data["filled_s"] = round(data["filled_s"], 1)
+    return {"million": data}
 
 
 async def settled(inventory: InventoryClient) -> None:
-    """Everybody has everything that is committed, as far as the others know."""
+    """Wait until no server is reported as lagging."""
 
-    def lags() -> bool:
+    def caught_up() -> bool:
         return all(each.lag == 0 for each in inventory.servers)
 
-    await wait_until(lags, PATIENCE_S, "some servers lag")
+    await wait_until(caught_up, TIMEOUT_S, "some servers are still lagging")
 
 
 async def join(
@@ -174,42 +174,42 @@ async def join(
     load: Load,
     quiet: float,
 ) -> dict[str, Any]:
-    """Start a blank server; returns what that did to those who wrote meanwhile."""
-    copying = Copying(leader.data_dir)
+    """Start an uninitialized server and return its effect on concurrent writes."""
+    transfer = SnapshotTransfer(leader.data_dir)
     began = perf_counter()
     async with anyio.create_task_group() as group:
-        group.start_soon(copying.watch)
-        copying.newcomer = newcomer = await servers.add()
+        group.start_soon(transfer.watch)
+        transfer.newcomer = newcomer = await servers.add()
 
         def votes() -> bool:
             named = [each for each in inventory.servers if each.name == newcomer.name]
             return bool(named and named[0].votes)
 
-        await wait_until(votes, PATIENCE_S, "the newcomer does not vote")
+        await wait_until(votes, TIMEOUT_S, "the new server did not become a voter")
         voted = perf_counter()
         group.cancel_scope.cancel()
     return {
-        "snapshot_s": round(copying.ended - copying.began, 3),
-        "installed_s": round(max(0.0, copying.installed - began), 2),
+        "snapshot_s": round(transfer.ended - transfer.began, 3),
+        "installed_s": round(max(0.0, transfer.installed - began), 2),
         "voter_s": round(voted - began, 2),
         "writes": {
             "before": load.over(quiet, began),
-            "as the server starts": load.over(began, copying.began),
-            "as a snapshot is made": load.over(copying.began, copying.ended),
-            "as it is sent": load.over(copying.ended, copying.received),
-            "as it is looked at": load.over(copying.received, copying.installed),
-            "until it is installed": load.over(began, copying.installed),
+            "as the server starts": load.over(began, transfer.began),
+            "as a snapshot is made": load.over(transfer.began, transfer.ended),
+            "as it is sent": load.over(transfer.ended, transfer.received),
+            "as it is looked at": load.over(transfer.received, transfer.installed),
+            "until it is installed": load.over(began, transfer.installed),
             "until it votes": load.over(began, voted),
         },
     }
 
 
 async def restart(server: ServerProcess) -> dict[str, float]:
-    """SIGTERM, and start: seconds until it has stopped, and until it knows a leader again."""
+    """Restart a server with SIGTERM. Return the seconds it takes to stop and to become ready."""
     began = perf_counter()
-    await server.stop(PATIENCE_S)
+    await server.stop(TIMEOUT_S)
     stopped = perf_counter()
-    await server.start(PATIENCE_S)
+    await server.start(TIMEOUT_S)
     return {"stop": round(stopped - began, 2), "ready": round(perf_counter() - stopped, 2)}
 
 
@@ -230,26 +230,25 @@ def peak(servers: ServerProcesses) -> dict[str, float]:
 
 
 def succeeded(found: dict[str, Any]) -> bool:
-    told = found["million"]
-    return told["installed_s"] > 0 and len(told["digests"]) == 1
+    data = found["million"]
+    return data["installed_s"] > 0 and len(data["digests"]) == 1
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["million"]
+    data = found["million"]
     print(
-        f"{told['levels']:,} levels, a store of {told['store_mb']} MB, filled by commands in "
-        f"{told['filled_s']} s;\n{CALLERS} callers write on skus at random\n"
+        f"{data['levels']:,} levels in a store of {data['store_mb']} MB, filled in "
+        f"{data['filled_s']} s\n{CALLERS} callers write to random SKUs\n"
     )
     columns = ("seconds", "per_s", "p50_ms", "p99_ms", "max_ms", "longest_gap_ms")
     print(f"{'writes':<24}" + "".join(f"{name:>16}" for name in columns))
-    for span, figures in told["writes"].items():
+    for span, figures in data["writes"].items():
         print(f"{span:<24}" + "".join(f"{figures.get(name, 0):>16,}" for name in columns))
     print(
-        f"\nsnapshot written in {told['snapshot_s']} s; the blank server had installed it after "
-        f"{told['installed_s']} s\nand was a voter after {told['voter_s']} s; "
-        f"stopped in {told['restart_s']['stop']} s, "
-        f"started again in {told['restart_s']['ready']} s"
+        f"\nsnapshot written in {data['snapshot_s']} s; the new server installed it after "
+        f"{data['installed_s']} s\nand became a voter after {data['voter_s']} s; it stopped in "
+        f"{data['restart_s']['stop']} s and restarted in {data['restart_s']['ready']} s"
     )
-    for when, sizes in told["memory_mb"].items():
+    for when, sizes in data["memory_mb"].items():
         listed = ", ".join(f"{name} {size:g}" for name, size in sizes.items())
         print(f"memory, {when}: {listed} MB")

@@ -1,8 +1,8 @@
-"""One cluster by `fanout` and one by `group`, in turns: rate, processor, and what the leader sends.
+"""Compares the `fanout` and `group` strategies by throughput, CPU time and leader traffic.
 
-The servers count their datagrams themselves: this module is also what Python runs instead of
-distinv, `python -m benchmarks.multicast serve …`, with a count beside the data directory. Servers,
-clients and their network are one machine, so `group` saves sending here, and not the wire.
+The servers count their own datagrams. They run as `python -m benchmarks.multicast serve …`, which
+wraps `distinv serve` and writes the counters to a file next to the data directory. Everything runs
+on one machine, so the results show savings in sending cost, not in network bandwidth.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _COUNTS = Struct("=QQ")
 
 @frozen
 class Sent:
-    """By one server since it was started."""
+    """Traffic sent by one server since it started."""
 
     datagrams: int
     bytes: int
@@ -60,7 +60,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
 
 async def compare(options: argparse.Namespace, count: int, loss: float) -> list[dict[str, Any]]:
-    """A cluster of each strategy, and rounds in turns."""
+    """Start one cluster per strategy and measure them in interleaved rounds."""
     found: dict[str, list[dict[str, float]]] = {name: [] for name in STRATEGIES}
     async with AsyncExitStack() as stack:
         clusters = {}
@@ -109,15 +109,15 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 def show(found: dict[str, Any]) -> None:
     print(
-        f"fanout against group, {CALLERS} callers; median (lowest-highest) of the rounds; us: "
-        "processor time for one update;\nsent: by the leader for one log entry, clients' answers "
-        "included\n"
+        f"fanout vs. group with {CALLERS} callers; median (min-max) of all rounds. µs: CPU time "
+        "per update.\ndatagrams, bytes: sent by the leader per log entry, including responses "
+        "to clients.\n"
     )
     columns = {
-        "per_s": ("updates per s", 25),
+        "per_s": ("updates/s", 25),
         "p50_ms": ("p50 ms", 18),
         "p99_ms": ("p99 ms", 18),
-        "leader_us": ("leader us", 18),
+        "leader_us": ("leader µs", 18),
         "datagrams": ("datagrams", 18),
         "bytes": ("bytes", 24),
     }
@@ -130,7 +130,7 @@ def show(found: dict[str, Any]) -> None:
         print(f"{row['servers']:>7}{row['loss']:>6.0%}  {row['multicast']:<9}{figures}")
 
 
-# --- the server that counts -------------------------------------------------------------------
+# --- The instrumented server ------------------------------------------------------------------
 
 
 def serve_and_count() -> int:

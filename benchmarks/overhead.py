@@ -1,4 +1,4 @@
-"""What a credential and the metrics cost: the rate with each, against the cluster key alone."""
+"""Measures the throughput cost of credentials and metrics, relative to the cluster key alone."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.testing.processes import ServerProcesses
 from distinv.wire.keyring import make_credential
 
 _WARM_UP_S = 0.02
-"""A few per cent show only in many short rounds: a machine's speed drifts within seconds."""
+"""Kept short: machine speed drifts within seconds, so small effects need many short rounds."""
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -37,12 +37,12 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             "a credential": (plain, with_credential),
             "metrics": (measured, with_metrics),
         }
-        random = Random(1)  # a fixed order could keep step with the servers' periodic work
+        random = Random(1)  # A fixed order could coincide with the servers' periodic work.
         for callers in options.callers or (1, 64):
             for _ in range(options.rounds):
                 rates = {}
                 for name, (servers, client) in random.sample([*kinds.items()], len(kinds)):
-                    await client.list_locations()  # an idle client's list of servers is old
+                    await client.list_locations()  # Refresh the idle client's server list.
                     done = await load.run_round(
                         servers, [client], load.update, callers, options.seconds, _WARM_UP_S
                     )
@@ -58,6 +58,6 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    print("% of the rate with the cluster key alone")
+    print("throughput as a percentage of that with the cluster key alone")
     for name, figures in found["overhead"].items():
         print(f"{name:<36}{show_figures(figures)}")

@@ -1,7 +1,7 @@
-"""What partitions cost: rate and processor time per order, with one to four of them.
+"""Measures throughput and CPU time per order with one to four partitions.
 
-Each partition is one durable server, so that the processes fit a small machine. Rates can grow only
-while there are idle cores; the processor time per order shows what more cores would give.
+Each partition is a single durable server, so that all processes fit on a small machine. Throughput
+can only grow while cores are idle; the CPU time per order indicates what more cores would achieve.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from distinv.testing.processes import ServerProcesses
 COUNTS = (1, 2, 3, 4)
 CALLERS = 64
 LINES = 3
-"""Of every order, so that orders differ only in how many partitions they concern."""
+"""Lines per order. It is fixed, so that orders differ only in the partitions they span."""
 WARM_UP_S = 0.15
 ROUND_SHARE = 0.4
-"""Of `--seconds`: there are a dozen cases in a round."""
+"""Fraction of `--seconds` spent on each case, because a round has about a dozen cases."""
 COLUMNS = {
-    "per_s": "orders per s",
-    "total_us": "us in all",
+    "per_s": "orders/s",
+    "total_us": "total µs",
     "servers_us": "servers",
     "client_us": "client",
 }
@@ -44,10 +44,10 @@ COLUMNS = {
 class Case:
     name: str
     clients: Sequence[AsyncInventory]
-    """One for all, or as a control a plain one for each cluster."""
+    """A single shared client or, as a control, one plain client per cluster."""
     pids: Sequence[int]
     orders: Sequence[Sequence[dict[str, int]]]
-    """A list for each partition. A caller keeps to one, so that all have the same load."""
+    """One list of orders per partition. Each caller uses one list, which balances the load."""
     callers: int
 
 
@@ -55,7 +55,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
     async with AsyncExitStack() as stack:
         cases = [case for count in COUNTS for case in await _cases(stack, count, options)]
         rounds: dict[str, list[dict[str, float]]] = {case.name: [] for case in cases}
-        random = Random(1)  # a fixed order could keep step with the servers' periodic work
+        random = Random(1)  # A fixed order could coincide with the servers' periodic work.
         for _ in range(options.rounds):
             for case in random.sample(cases, len(cases)):
                 rounds[case.name].append(await _round(case, ROUND_SHARE * options.seconds))
@@ -102,7 +102,7 @@ async def _cases(stack: AsyncExitStack, count: int, options: argparse.Namespace)
 
 
 def _orders(groups: Sequence[Sequence[str]], width: int) -> list[list[dict[str, int]]]:
-    """For each partition, orders over it and the `width - 1` next ones."""
+    """Return, for each partition, orders that span it and the next `width - 1` partitions."""
     return [
         [
             {groups[(first + line % width) % len(groups)][start + line]: 1 for line in range(LINES)}
@@ -127,7 +127,7 @@ async def _round(case: Case, seconds: float) -> dict[str, float]:
         return time.perf_counter(), sold, sum(map(cpu_us, case.pids)), cpu_us(os.getpid())
 
     async def run(span_s: float) -> None:
-        """All orders run to their end: one that is cut off would cost time and not count."""
+        """Run the load, letting all orders finish; a cancelled one would cost time uncounted."""
         nonlocal running
         running = True
         async with anyio.create_task_group() as group:
@@ -153,8 +153,10 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    print(f"orders of {LINES} lines, within one partition or over several; one server a partition;")
-    print("median (lowest-highest); us: processor time for one order\n")
+    print(
+        f"orders of {LINES} lines, within one partition or across several; one server per partition"
+    )
+    print("median (min-max); µs: CPU time per order\n")
     print(" " * 38 + "".join(f"{title:>24}" for title in COLUMNS.values()))
     for name, row in found["partitions"].items():
         print(f"{name:<38}" + "".join(f"{show_figures(row[column]):>24}" for column in COLUMNS))

@@ -1,4 +1,4 @@
-"""Everything that can be measured, by the name under which it is run."""
+"""The registry of benchmark parts, by command-line name."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ from benchmarks.curves import CURVES
 
 
 class Part(Protocol):
-    """A module, or a curve. Each measures, judges and shows by itself."""
+    """A module or curve that runs one benchmark, checks its results and prints them."""
 
     async def measure(self, options: argparse.Namespace) -> dict[str, Any]: ...
 
-    def succeeded(self, found: dict[str, Any]) -> bool: ...
+    def succeeded(self, results: dict[str, Any]) -> bool: ...
 
-    def show(self, found: dict[str, Any]) -> None: ...
+    def show(self, results: dict[str, Any]) -> None: ...
 
 
 REPORT: dict[str, Part] = {
@@ -47,7 +47,7 @@ REPORT: dict[str, Part] = {
     "growth": growth,
     "calls": calls,
 }
-"""What is run when nothing is named."""
+"""The parts that run by default."""
 
 BY_NAME: dict[str, Part] = {
     "updates": rates,
@@ -71,7 +71,7 @@ PARTS = REPORT | BY_NAME
 
 
 def parts_of(names: Iterable[str]) -> Iterator[tuple[str, Part]]:
-    """Each once, though it may go by several names: by the first of them."""
+    """Yield each named part once, under the first of its names that was given."""
     seen: list[Part] = []
     for name in names:
         if PARTS[name] not in seen:
@@ -79,9 +79,9 @@ def parts_of(names: Iterable[str]) -> Iterator[tuple[str, Part]]:
             yield name, PARTS[name]
 
 
-def show_part(name: str, part: Part, found: dict[str, Any]) -> None:
-    reason = found["failed"].get(name)
+def show_part(name: str, part: Part, results: dict[str, Any]) -> None:
+    reason = results["failed"].get(name)
     if reason is None:
-        part.show(found)
+        part.show(results)
     else:
         print(f"{name} FAILED: {reason}")

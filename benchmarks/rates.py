@@ -1,4 +1,4 @@
-"""distinv by itself: updates and reads with what each costs whom, and the memory of a server."""
+"""Measures distinv alone: update and read rates, CPU time per process, and server memory."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def make_servers(options: argparse.Namespace) -> ServerProcesses:
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
-    """What is asked for; the memory on fresh servers of its own."""
+    """Run the requested measurements. Memory is measured on a separate, fresh cluster."""
     found: dict[str, Any] = {}
     if {"updates", "reads"} & set(options.parts):
         async with make_servers(options) as servers:
@@ -52,7 +52,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
 
 async def rates(options: argparse.Namespace, servers: ServerProcesses) -> list[Row]:
-    """Updates and reads, in turns, so that a disturbance does not hit one kind alone."""
+    """Measure updates and reads in interleaved rounds, so that noise affects both equally."""
     kinds: list[tuple[str, load.Work, int]] = []
     if "updates" in options.parts:
         kinds += [("updates", load.update, number) for number in options.callers or CALLERS]
@@ -82,21 +82,21 @@ def show(found: dict[str, Any]) -> None:
         settings = found["settings"]
         clients = "one client" if settings["clients"] == 1 else f"{settings['clients']} clients"
         print(
-            f"{settings['servers']} durable servers, the callers share {clients}; "
-            f"{settings['backend']}, {'sealed' if settings['sealed'] else 'no key'};\n"
-            f"median (lowest-highest) of {settings['rounds']} rounds of {settings['seconds']:g} s; "
-            "us: processor time for one call\n"
+            f"{settings['servers']} durable servers; callers share {clients}; "
+            f"{settings['backend']}; "
+            f"{'encrypted' if settings['sealed'] else 'unencrypted'}\nmedian (min-max) of "
+            f"{settings['rounds']} rounds of {settings['seconds']:g} s; µs: CPU time per call\n"
         )
         show_rates(found["rates"])
     if "memory_mb" in found:
         held = found["memory_mb"]
-        print(f"memory of one server, MB: empty {show_figures(held['empty'])}, ", end="")
+        print(f"memory per server in MB: empty {show_figures(held['empty'])}, ", end="")
         print(f"with {held['levels']:,} levels {show_figures(held['full'])}")
 
 
 def show_rates(rows: Sequence[Row]) -> None:
-    print(f"{'':<19}{'callers':>8}{'per s':>25}{'p50 ms':>20}{'p99 ms':>20}", end="")
-    print(f"{'leader us':>13}{'follower us':>13}{'client us':>11}")
+    print(f"{'':<19}{'callers':>8}{'requests/s':>25}{'p50 ms':>20}{'p99 ms':>20}", end="")
+    print(f"{'leader µs':>13}{'follower µs':>13}{'client µs':>11}")
     for row in rows:
         rate, p50, p99 = (show_figures(row[name]) for name in ("per_s", "p50_ms", "p99_ms"))
         leader, follower, client = (

@@ -1,7 +1,7 @@
-"""All servers of a cluster restarted one after the other, and leadership handed over, under load.
+"""Measures rolling restarts and leadership transfers under load.
 
-Every server gets SIGTERM, ends, is started again, and is waited for until it has all that the
-others have; the next one follows. A client's call fails when it raises anything at all.
+Each server in turn is stopped with SIGTERM, restarted, and allowed to catch up. A call counts as
+failed if it raises any distinv error.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from distinv.testing.server_process import wait_until
 
 CALLERS = 64
 QUIET_S = 1.0
-"""Of service around each event. What was measured does not depend on the next one."""
+"""Period of normal service around each event, which keeps the events independent."""
 AROUND_S = 0.5
-"""Before and after a hand-over, when gaps are still told to be of it."""
-PATIENCE_S = 60.0
+"""Time before and after a leadership transfer in which gaps are attributed to it."""
+TIMEOUT_S = 60.0
 
 
 @define(eq=False)
@@ -40,19 +40,19 @@ class Load:
         turn = number * 7_919
         while not self.stopping:
             turn += 1
-            asked = perf_counter()
+            sent_at = perf_counter()
             try:
                 await inventory.ship({SKUS[turn % len(SKUS)]: 1})
             except DistinvError as error:
                 self.failed.append(f"{type(error).__name__}: {error}")
             else:
                 self.answered.append(perf_counter())
-                self.took_s.append(self.answered[-1] - asked)
+                self.took_s.append(self.answered[-1] - sent_at)
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
     callers = options.callers[0] if options.callers else CALLERS
-    restarts, hand_overs, quiet = [], [], []
+    restarts, transfers, quiet = [], [], []
     load = Load()
     async with ServerProcesses(
         options.servers,
@@ -77,7 +77,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
                 for _ in range(options.rounds):
                     restarts.append(await roll(servers, load))
                 for _ in range(options.transfers):
-                    hand_overs.append(await hand_over(inventory, load))
+                    transfers.append(await transfer_leadership_once(inventory, load))
                 load.stopping = True
         statuses = await servers.wait_converged()
     return {
@@ -90,8 +90,8 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             "failed_count": len(load.failed),
             "quiet_gap_ms": round(quiet[0], 1),
             "restart_gap_ms": summary(restarts),
-            "transfer_gap_ms": summary(hand_overs),
-            "transfers": len(hand_overs),
+            "transfer_gap_ms": summary(transfers),
+            "transfers": len(transfers),
             "call_p99_ms": round(1_000 * quantile(load.took_s, 0.99), 1),
             "call_max_ms": round(1_000 * max(load.took_s), 1),
             "digests": sorted({status.digest for status in statuses}),
@@ -100,26 +100,26 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
 
 async def roll(servers: ServerProcesses, load: Load) -> float:
-    """Restart every server once; the longest gap between two answers, in milliseconds."""
+    """Restart every server once and return the longest gap between responses, in milliseconds."""
     began = perf_counter()
     for server in servers.servers:
-        await server.stop(PATIENCE_S)
-        await server.start(PATIENCE_S)
+        await server.stop(TIMEOUT_S)
+        await server.start(TIMEOUT_S)
 
         async def follows(name: str = server.name) -> bool:
             status = {each.name: each for each in await servers.ask()}
             found = status.get(name)
             furthest = max((each.applied for each in status.values()), default=0)
-            # They go on writing: nobody is ever at the very end.
+            # Writes continue, so a server is never completely caught up.
             return found is not None and furthest - found.applied < 100
 
-        await wait_until(follows, PATIENCE_S, f"{server.name} does not catch up")
+        await wait_until(follows, TIMEOUT_S, f"{server.name} did not catch up")
         await anyio.sleep(QUIET_S)
     return longest_gap_ms(load.answered, began, perf_counter())
 
 
-async def hand_over(inventory: InventoryClient, load: Load) -> float:
-    """One planned transfer of leadership; the longest gap around it, in milliseconds."""
+async def transfer_leadership_once(inventory: InventoryClient, load: Load) -> float:
+    """Transfer leadership once and return the longest gap around it, in milliseconds."""
     began = perf_counter()
     await anyio.sleep(AROUND_S)
     await inventory.transfer_leadership()
@@ -128,20 +128,19 @@ async def hand_over(inventory: InventoryClient, load: Load) -> float:
 
 
 def succeeded(found: dict[str, Any]) -> bool:
-    told = found["rolling"]
-    return told["failed_count"] == 0 and len(told["digests"]) == 1
+    data = found["rolling"]
+    return data["failed_count"] == 0 and len(data["digests"]) == 1
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["rolling"]
+    data = found["rolling"]
     print(
-        f"{told['servers']} servers restarted one after the other, {told['rounds']} times, under "
-        f"{told['callers']} callers:\n"
-        f"{told['answered']:,} calls answered, {told['failed_count']} failed; a call took at most "
-        f"{told['call_max_ms']} ms (p99 {told['call_p99_ms']})\n"
-        f"longest gap between two answers, ms: undisturbed {told['quiet_gap_ms']}, "
-        f"of a round of restarts {show_figures(told['restart_gap_ms'])},\n"
-        f"  of a planned transfer ({told['transfers']}) {show_figures(told['transfer_gap_ms'])}"
+        f"{data['rounds']} rolling restarts of {data['servers']} servers with {data['callers']} "
+        f"callers:\n{data['answered']:,} calls succeeded, {data['failed_count']} failed; maximum "
+        f"latency {data['call_max_ms']} ms (p99 {data['call_p99_ms']})\nlongest gap between "
+        f"responses in ms: baseline {data['quiet_gap_ms']}, rolling restart "
+        f"{show_figures(data['restart_gap_ms'])},\n  leadership transfer "
+        f"{show_figures(data['transfer_gap_ms'])} over {data['transfers']} transfers"
     )
-    for line in told["failed"]:
+    for line in data["failed"]:
         print(f"  FAILED: {line}")

@@ -1,6 +1,6 @@
-"""distinv's own log beside PostgreSQL and NATS: rates, and the silence after a kill.
+"""Compares the built-in log with shared logs on PostgreSQL and NATS: rates and failover time.
 
-All clusters run at once, and each round takes them in a random order.
+All clusters run at the same time, and each round measures them in random order.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from distinv.testing.processes import ServerProcesses
 
 _OWN = "own log"
 _KILLS_MAX = 10
-"""An election of NATS takes seconds."""
+"""Limit on the number of kills, because a NATS election takes seconds."""
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -53,7 +53,8 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
                 found[f"{what}, ratio"][name].append(rates[name] / (rates[_OWN] or 1))
         for name in [*clusters] * min(options.kills, _KILLS_MAX):
             servers, (client, *_) = clusters[name]
-            await load.run_round(servers, [client], load.update, 1, 0.5)  # it settles on a server
+            # Let the client pick a server.
+            await load.run_round(servers, [client], load.update, 1, 0.5)
             victim = await load.leader_of(servers, client)
             found["ms of silence, server killed"][name].append(await _gap_ms(client, victim.kill))
             await victim.start()
@@ -70,14 +71,14 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 
 
 async def _gap_ms(client: InventoryClient, kill: Callable[[], Awaitable[None]]) -> float:
-    """The longest time in which a caller that sells without a pause gets no answer."""
+    """Return the longest gap between responses that a continuous writer sees around `kill`."""
     answered: list[float] = []
     killed = anyio.Event()
 
     async def sell() -> None:
         left = 10
         while left:
-            await client.ship({SKUS[0]: 1}, timeout=load.PATIENCE_S)
+            await client.ship({SKUS[0]: 1}, timeout=load.TIMEOUT_S)
             answered.append(time.perf_counter())
             left -= killed.is_set()
 

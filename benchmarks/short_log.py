@@ -1,7 +1,7 @@
-"""`distinv serve` that keeps little of its log: `python -m benchmarks.short_log ENTRIES serve …`.
+"""Runs `distinv serve` with a short log: `python -m benchmarks.short_log ENTRIES serve …`.
 
-With it a few commands are enough to leave a server behind, where no time is to be measured.
-For the same purpose a new server gets its vote sooner.
+A few commands then suffice to make a lagging server need a snapshot, and new servers are promoted
+sooner. This speeds up runs in which timing is not measured.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from distinv.config import SECOND, Config
 
 
 def keeping(entries: int) -> None:
-    """Run the command line with it."""
+    """Run the distinv CLI with a log that keeps `entries` entries."""
 
     def short(options: argparse.Namespace) -> Config:
         config = config_of(options)

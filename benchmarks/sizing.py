@@ -1,4 +1,4 @@
-"""How much disk a server needs for levels and orders, and how much memory `distinv web` does."""
+"""Measures a server's disk usage for levels and orders, and the memory of `distinv web`."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ CALLERS = 50
 
 
 async def store_bytes(servers: ServerProcesses) -> int:
-    """Of one server, with what still waits in its write-ahead log."""
+    """Return the size of one server's store, including pages still in its write-ahead log."""
     await servers.wait_converged()
-    await anyio.sleep(2)  # it is flushed about a second after the last command
+    await anyio.sleep(2)  # The store is flushed about a second after the last command.
     path = next(servers.directory.rglob("*.sqlite3"))
     with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as store:
         query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
@@ -34,7 +34,7 @@ async def store_bytes(servers: ServerProcesses) -> int:
 
 
 async def sell(servers: ServerProcesses, orders: int, lines: int, levels: int) -> None:
-    """Each order has a reference and an idempotency key, as a shop's would."""
+    """Place realistic orders, each with a reference and an idempotency key."""
     random, numbers = Random(lines), iter(range(orders))
 
     async def call() -> None:
@@ -49,7 +49,7 @@ async def sell(servers: ServerProcesses, orders: int, lines: int, levels: int) -
 
 
 async def web_figures(servers: ServerProcesses) -> tuple[float, float]:
-    """Megabytes once it shows the page, and seconds from its start until then."""
+    """Return the memory in MB of `distinv web` once it serves the page, and its startup time."""
     start = perf_counter()
     async with web_process(servers) as (port, pid):
         while True:

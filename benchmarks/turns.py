@@ -1,7 +1,7 @@
-"""Systems measured in turns, each alone on the machine and on a new directory.
+"""Measures systems in interleaved rounds, one at a time and each in a fresh directory.
 
-Who begins changes from round to round. So what disturbs the machine for a while hits one round of
-all of them, and ratios are taken within a round.
+The starting system rotates between rounds. A temporary disturbance therefore tends to affect the
+same round of every system, and ratios are computed within each round.
 """
 
 from __future__ import annotations
@@ -23,28 +23,28 @@ from benchmarks.machine import cpu_us, family_cpu_us
 from benchmarks.peers.api import Load, Servers, System
 
 QUANTILES = (*(part / 100 for part in range(100)), 0.995, 0.999)
-"""At which the distribution of latencies is told."""
-ROUND_PATIENCE_S = 60.0
-"""Beside the time of the loads: for a system that hangs, so that the others have their turn."""
+"""The quantiles at which the latency distribution is reported."""
+ROUND_TIMEOUT_S = 60.0
+"""Time allowed per turn beyond its measurements, so that a hung system cannot block the rest."""
 
 
 @frozen
 class Loop:
-    """One closed loop of one system."""
+    """The results of one closed-loop measurement of one system."""
 
     per_s: float
     p50_ms: float
     p99_ms: float
     servers_us: float
-    """Processor time of all servers together for one answer."""
+    """CPU time per request, summed over all servers."""
     callers_us: float
-    """Of the callers' process; 0 when they live in a server."""
+    """CPU time per request of the callers' process; 0 if they run inside a server."""
     latency_ms: Sequence[float]
-    """At the `QUANTILES`."""
+    """Latency at each of the `QUANTILES`."""
 
 
 Loops: TypeAlias = Mapping[int, Loop]
-"""By the number of the round."""
+"""Measurements by round number."""
 
 AnySystem = TypeVar("AnySystem", bound=System)
 
@@ -55,23 +55,23 @@ async def in_turns(
     loads: int,
     take_turn: Callable[[AnySystem, int, Path], Awaitable[None]],
 ) -> dict[str, str]:
-    """Every round of every system; `loads` is how many a turn has at most.
+    """Run every round for every system, and return the reason for each system that was skipped.
 
-    Returns who was left out, and why. distinv has to work: what goes wrong with it is raised.
+    `loads` is the maximum number of measurements per turn. A failure of distinv itself is raised.
     """
     absent = {system.name: reason for system in systems if (reason := system.missing())}
-    there = [system for system in systems if system.name not in absent]
-    patience_s = ROUND_PATIENCE_S + loads * (WARM_UP_S + options.seconds)
+    present = [system for system in systems if system.name not in absent]
+    timeout_s = ROUND_TIMEOUT_S + loads * (WARM_UP_S + options.seconds)
     for number in range(options.rounds):
-        first = number % max(1, len(there))
-        for system in there[first:] + there[:first]:
+        first = number % max(1, len(present))
+        for system in present[first:] + present[:first]:
             if system.name in absent:
                 continue
             try:
                 with TemporaryDirectory(dir=options.directory, prefix="peer-") as directory:
-                    with anyio.fail_after(patience_s):
+                    with anyio.fail_after(timeout_s):
                         await take_turn(system, number, Path(directory))
-            except Exception as error:  # of whichever client the system has
+            except Exception as error:  # Each system's client has its own exception types.
                 if system.name == "distinv":
                     raise
                 absent[system.name] = f"failed in round {number + 1}: {first_of(error)}"
@@ -87,13 +87,13 @@ def first_of(error: BaseException) -> str:
 async def run_loop(
     servers: Servers, callers: AbstractAsyncContextManager[Load], seconds: float
 ) -> Loop | None:
-    """None when nobody had an answer in that time."""
+    """Measure the callers for `seconds`. Return None if no response arrived."""
     async with callers as load:
         await anyio.sleep(WARM_UP_S)
         begin, before = time.time(), spent(servers, load)
         await anyio.sleep(seconds)
         end, after = time.time(), spent(servers, load)
-    took = sorted(took for at, took in load.answers() if begin <= at < end)
+    took = sorted(took for at, took in load.responses() if begin <= at < end)
     if not took:
         return None
     servers_us, callers_us = (late - early for late, early in zip(after, before))
@@ -108,11 +108,11 @@ async def run_loop(
 
 
 def spent(servers: Servers, load: Load) -> tuple[int, int]:
-    """Processor time so far, of the servers and of the callers."""
+    """Return the CPU time used so far by the servers and by the callers."""
     return sum(map(family_cpu_us, servers.pids)), sum(map(cpu_us, load.pids))
 
 
-# --- what comes out -----------------------------------------------------------------------------
+# --- Results ------------------------------------------------------------------------------------
 
 
 def about(system: System) -> dict[str, Any]:
@@ -125,15 +125,15 @@ def about(system: System) -> dict[str, Any]:
 
 def figures_of(loops: Sequence[Loop]) -> dict[str, Any]:
     names = ("per_s", "p50_ms", "p99_ms", "servers_us", "callers_us")
-    told: dict[str, Any] = {
+    data: dict[str, Any] = {
         name: summary([getattr(loop, name) for loop in loops]) for name in names
     }
     curves = zip(*(loop.latency_ms for loop in loops), strict=True)
-    return told | {"latency_ms": [summary(at)["median"] for at in curves]}
+    return data | {"latency_ms": [summary(at)["median"] for at in curves]}
 
 
 def ratios(ours: Loops, theirs: Loops) -> dict[str, Any]:
-    """How many times theirs ours is, round by round."""
+    """Return the ratios of distinv's rate and median latency to a peer's, computed per round."""
     both = [(ours[number], theirs[number]) for number in theirs if number in ours]
     if not both:
         return {}

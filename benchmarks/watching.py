@@ -1,7 +1,7 @@
-"""Watchers of a busy cluster: how much they are told, how late, and what it costs those who write.
+"""Measures the event rate and lag of watchers on a busy cluster, and their effect on writers.
 
-The lag of a change is counted from the moment at which the writer had its receipt to the moment at
-which the watcher has the change; both are in one process, so it holds their waiting for each other.
+Lag is the time from the writer's receipt to the watcher's event. Both run in one process, so it
+includes the time they spend waiting for each other.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ WATCHERS = (0, 1, 8)
 
 
 @define(eq=False)
-class Scene:
-    """Writers, and watchers that see what they do."""
+class Measurement:
+    """The writers and watchers of one measurement."""
 
     receipts: dict[int, float] = field(factory=dict)
-    """When the writer of a seq was told."""
+    """Time at which the writer received each seq's receipt."""
     lags_s: list[float] = field(factory=list)
-    told: int = 0
+    events: int = 0
     stopping: bool = False
 
     async def write(self, inventory: InventoryClient, number: int) -> None:
@@ -45,7 +45,7 @@ class Scene:
             if self.stopping:
                 return
             if isinstance(change, Change):
-                self.told += 1
+                self.events += 1
                 known = self.receipts.get(change.seq)
                 self.lags_s.append(0.0 if known is None else perf_counter() - known)
 
@@ -58,8 +58,8 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         async with servers.client("stockroom") as inventory:
             await stock_up(inventory)
         for _ in range(options.rounds):
-            for count, found in rows.items():  # in turns: a disturbance hits all alike
-                found.append(await play(servers, count, options.seconds))
+            for count, found in rows.items():  # Interleave, so that noise affects all equally.
+                found.append(await run_round(servers, count, options.seconds))
     return {
         "watch": {
             "callers": CALLERS,
@@ -73,28 +73,28 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
     }
 
 
-async def play(servers: ServerProcesses, watchers: int, seconds: float) -> dict[str, float]:
-    scene = Scene()
+async def run_round(servers: ServerProcesses, watchers: int, seconds: float) -> dict[str, float]:
+    measurement = Measurement()
     async with (
         servers.client("tills") as tills,
         servers.client("screens") as screens,
         anyio.create_task_group() as group,
     ):
         for _ in range(watchers):
-            group.start_soon(scene.watch, screens)
+            group.start_soon(measurement.watch, screens)
         for number in range(CALLERS):
-            group.start_soon(scene.write, tills, number)
+            group.start_soon(measurement.write, tills, number)
         await anyio.sleep(WARM_UP_S)
-        written, told = len(scene.receipts), scene.told
-        scene.lags_s.clear()
+        written, events = len(measurement.receipts), measurement.events
+        measurement.lags_s.clear()
         await anyio.sleep(seconds)
         found = {
-            "updates_per_s": (len(scene.receipts) - written) / seconds,
-            "events_per_s": (scene.told - told) / seconds,
-            "lag_p50_ms": 1_000 * quantile(scene.lags_s, 0.5),
-            "lag_p99_ms": 1_000 * quantile(scene.lags_s, 0.99),
+            "updates_per_s": (len(measurement.receipts) - written) / seconds,
+            "events_per_s": (measurement.events - events) / seconds,
+            "lag_p50_ms": 1_000 * quantile(measurement.lags_s, 0.5),
+            "lag_p99_ms": 1_000 * quantile(measurement.lags_s, 0.99),
         }
-        scene.stopping = True
+        measurement.stopping = True
         group.cancel_scope.cancel()
     return found
 
@@ -106,11 +106,11 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    told = found["watch"]
-    print(f"{told['callers']} callers write, others watch; {told['rounds']} rounds\n")
-    print(f"{'watchers':>8}{'updates per s':>25}{'events per s':>25}{'lag p50 ms':>22}", end="")
+    data = found["watch"]
+    print(f"{data['callers']} writers with concurrent watchers; {data['rounds']} rounds\n")
+    print(f"{'watchers':>8}{'updates/s':>25}{'events/s':>25}{'lag p50 ms':>22}", end="")
     print(f"{'lag p99 ms':>22}")
-    for row in told["rows"]:
+    for row in data["rows"]:
         names = ("updates_per_s", "events_per_s", "lag_p50_ms", "lag_p99_ms")
         updates, events, p50, p99 = (show_figures(row[name]) for name in names)
         print(f"{row['watchers']:>8}{updates:>25}{events:>25}{p50:>22}{p99:>22}")

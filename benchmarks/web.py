@@ -1,4 +1,4 @@
-"""`distinv web`: orders over HTTP beside the Python client, open event streams, and the page."""
+"""Measures `distinv web`: order rate over HTTP, the cost of event streams, and page latency."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SALES_PER_S = 100
 
 @asynccontextmanager
 async def web_process(servers: ServerProcesses) -> AsyncIterator[tuple[int, int]]:
-    """Its port and its pid."""
+    """Run `distinv web` and yield its port and pid."""
     command = [
         sys.executable,
         "-m",
@@ -51,8 +51,10 @@ async def web_process(servers: ServerProcesses) -> AsyncIterator[tuple[int, int]
 
 
 class Connection(asyncio.Protocol):
-    """Counts a text in what it receives. It shares the cores with what is measured, so it parses
-    nothing."""
+    """A connection that counts the occurrences of a byte string in the data it receives.
+
+    It parses nothing, because it shares the CPU with the processes being measured.
+    """
 
     def __init__(self, counted: bytes) -> None:
         self.count = self.received_bytes = 0
@@ -72,7 +74,7 @@ class Connection(asyncio.Protocol):
 
 
 class Buyer(Connection):
-    """Orders again as soon as it has an answer."""
+    """A connection that places the next order as soon as it has a response."""
 
     def __init__(self, number: int) -> None:
         super().__init__(b"HTTP/1.1 200 ")
@@ -108,12 +110,14 @@ async def orders_per_s(port: int, seconds: float) -> float:
 async def core_shares(
     client: InventoryClient, port: int, pids: list[int], count: int, seconds: float
 ) -> list[float]:
-    """Per cent of a core for each process, with so many streams. Each must get every sale."""
+    """Return each process's CPU usage in percent with `count` streams. All must get every sale."""
     streams = [Connection(b"event: change") for _ in range(count)]
     for stream in streams:
         await stream.open(port)
         stream.transport.write(b"GET /watch HTTP/1.1\r\nHost: localhost\r\n\r\n")
-    await wait_until(lambda: all(each.received_bytes for each in streams), 60, "a stream is mute")
+    await wait_until(
+        lambda: all(each.received_bytes for each in streams), 60, "a stream received no data"
+    )
     sales = round(seconds * SALES_PER_S)
     before, start = [cpu_us(pid) for pid in pids], anyio.current_time()
     for number in range(sales):
@@ -124,12 +128,12 @@ async def core_shares(
     await wait_until(lambda: all(each.count == sales for each in streams), 60, "events are missing")
     for stream in streams:
         stream.transport.close()
-    await anyio.sleep(min(1, seconds))  # closing them is no part of the next round
+    await anyio.sleep(min(1, seconds))  # Keep the cost of closing out of the next round.
     return shares
 
 
 async def page_delays_ms(client: InventoryClient, port: int, chromium: str) -> list[float]:
-    """From the call of a sale until the page in the browser names it."""
+    """Return the delays from starting a sale until it appears in the browser."""
     from playwright.async_api import async_playwright
 
     delays, random = [], Random(1)
@@ -152,13 +156,13 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
     async with make_servers(options) as servers, servers.client() as client:
         await load.stock_up(client)
         for _ in range(options.rounds):
-            # Without `distinv web` beside it, whose copy of the stock would slow it down.
+            # Measure this without `distinv web`, whose live copy of the stock would slow it down.
             python = await load.run_round(
                 servers, [client], load.update, CONNECTIONS, options.seconds
             )
             row = {"orders/s, Python client": python.per_s}
             async with web_process(servers) as (port, pid):
-                await orders_per_s(port, min(2, options.seconds))  # the process is new
+                await orders_per_s(port, min(2, options.seconds))  # Warm up the new process.
                 row["orders/s, HTTP"] = await orders_per_s(port, options.seconds)
                 row["HTTP / Python"] = row["orders/s, HTTP"] / (python.per_s or 1)
                 pids = [pid, (await load.leader_of(servers, client)).pid or 0]

@@ -1,9 +1,9 @@
-"""What every system is asked for."""
+"""Workload constants shared by all systems."""
 
 from __future__ import annotations
 
 SKUS = tuple(f"SKU-{number:04}" for number in range(1_000))
 PLENTY = 10**12
-"""Of each sku: enough for as long as a benchmark lasts."""
+"""Opening stock of each SKU, enough to outlast any benchmark."""
 STRIDE = 7_919
-"""Between the skus with which two callers begin."""
+"""Offset between the first SKUs of consecutive callers."""

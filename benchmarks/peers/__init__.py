@@ -1,4 +1,4 @@
-"""Systems that do something like distinv's work, started and loaded by the suite itself."""
+"""Systems comparable to distinv, which the suite starts and puts under load."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ PEERS: dict[str, Peer] = {
         PySyncObj("memory"),
     )
 }
-"""By name; distinv first, since the others are measured against it."""
+"""All peers by name. distinv comes first because it is the baseline."""
 
 STOCK_SYSTEMS: dict[str, StockSystem] = {
     system.name: system for system in (Distinv(), POSTGRESQL, POSTGRESQL_EARLY)
 }
-"""Those that ship whole orders: distinv, and what a shop would take instead."""
+"""The systems that can ship whole orders: distinv and its alternatives for a shop."""

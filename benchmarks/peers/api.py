@@ -1,8 +1,8 @@
-"""What the comparison wants of every system in it: a peer starts servers, and puts load on them.
+"""The interface that a system implements to take part in the comparison.
 
-A peer is compared as its users would run it: with its own client, at its default settings, and with
-the strongest durability it has. What it promises then stands beside its figures, since a system
-that promises less may well be faster.
+Each peer runs as its users would run it: with its own client, default settings, and its strongest
+durability. Its guarantees are reported with its results, because a system that guarantees less may
+well be faster.
 """
 
 from __future__ import annotations
@@ -21,42 +21,42 @@ from benchmarks.workload import STRIDE
 from distinv.errors import DistinvError
 
 Work: TypeAlias = Literal["updates", "linearizable reads"]
-"""One of 1,000 skus is changed, or read."""
+"""The request type: an update or a read of one of 1,000 SKUs."""
 
-Answers: TypeAlias = Sequence[tuple[float, float]]
-"""When (seconds of the system's clock, the same in all processes), and how many seconds it took."""
+Responses: TypeAlias = Sequence[tuple[float, float]]
+"""Completion time and latency of each request, in seconds. All processes use the system clock."""
 
 
 class PeerFailed(DistinvError):
-    """A peer does not do what it should; the comparison goes on without it."""
+    """A peer misbehaved. The comparison continues without it."""
 
     code = "peer_failed"
 
 
 @frozen
 class Promises:
-    """Before the caller has its answer, or after a change of leader."""
+    """The guarantees that a system gives for an acknowledged request."""
 
     durable: str
-    """What is on whose disk when an update is answered."""
+    """The servers that have stored an update when it is acknowledged, and how."""
     linearizable: str
     once: str
-    """What a retry after a lost answer does."""
+    """Whether a retry after a lost response takes effect only once."""
 
 
 class Load(Protocol):
-    """Callers at work."""
+    """A group of running callers."""
 
     @property
     def pids(self) -> Sequence[int]:
-        """The processes that they run in; none when these are the servers."""
+        """The callers' process ids; empty if the callers run inside a server."""
 
-    def answers(self) -> Answers:
-        """All so far; of some peers only when the callers have stopped."""
+    def responses(self) -> Responses:
+        """Return all responses so far. Some peers report them only after the callers stop."""
 
 
 class Servers(Protocol):
-    """Servers while they run."""
+    """A peer's running servers."""
 
     @property
     def pids(self) -> Sequence[int]: ...
@@ -64,117 +64,120 @@ class Servers(Protocol):
 
 class LoadedServers(Servers, Protocol):
     def load(self, work: Work, callers: int, /) -> AbstractAsyncContextManager[Load]:
-        """Callers that ask again as soon as they have an answer, until the context is left."""
+        """Run closed-loop callers until the context exits."""
 
 
 class KillableServers(LoadedServers, Protocol):
     async def kill_leader(self) -> None:
-        """SIGKILL to whoever leads now."""
+        """Kill the current leader with SIGKILL."""
 
     async def restart(self) -> None:
-        """Start it again, and wait until it has joined the others."""
+        """Restart the killed server and wait until it has rejoined."""
 
 
 class System(Protocol):
-    """Whatever is measured beside others."""
+    """A system under comparison."""
 
     @property
     def name(self) -> str: ...
 
     @property
     def title(self) -> str:
-        """One line: what runs, with which client."""
+        """A one-line description of the setup and the client."""
 
     @property
     def promises(self) -> Promises: ...
 
     def missing(self) -> str:
-        """Why it cannot run here, and what to install; empty when it can."""
+        """Return why the system cannot run and what to install, or an empty string if it can."""
 
     def version(self) -> str:
-        """Of what runs here; empty when it has none. Called when nothing is missing."""
+        """Return the installed version, or an empty string. Called only if nothing is missing."""
 
 
 class Peer(System, Protocol):
     works: Sequence[Work]
-    """Reads only where they are linearizable."""
+    """The supported request types. Reads are included only if they are linearizable."""
     callers_max: int | None
 
     def start(self, directory: Path) -> AbstractAsyncContextManager[LoadedServers]:
-        """Three servers that keep their data there, ready for load."""
+        """Start three servers that store their data in `directory`."""
 
 
-# --- systems that ship orders -------------------------------------------------------------------
+# --- Systems that ship orders -------------------------------------------------------------------
 
 
 @frozen
 class Order:
     key: str
-    """An order that comes again with its key is shipped once."""
+    """Idempotency key. An order repeated with the same key is shipped once."""
     skus: Sequence[str]
-    """One piece of each; none twice."""
+    """Distinct SKUs, of which one unit each is ordered."""
 
 
 Ship: TypeAlias = Callable[[int, Order], Awaitable[bool]]
-"""The caller's number and an order. False when something is out of stock: then nothing is shipped.
-When there is an answer, the order is on the disks of a majority."""
+"""A function that ships an order, given the caller's number.
+
+It returns False and ships nothing if any item is out of stock. Otherwise it returns once a majority
+has synced the order.
+"""
 
 
 class StockServers(Servers, Protocol):
     def shipping(self, callers: int, /) -> AbstractAsyncContextManager[Ship]:
-        """What so many callers have their orders shipped with, until the context is left."""
+        """Provide a `Ship` function for `callers` concurrent callers until the context exits."""
 
     async def receive(self, stock: Mapping[str, int], /) -> None:
-        """Put skus on the shelf that have never been there."""
+        """Create new SKUs with the given stock."""
 
     async def on_hand(self) -> Mapping[str, int]:
-        """Of every sku."""
+        """Return the units on hand of every SKU."""
 
 
 class StockSystem(System, Protocol):
     def start(self, directory: Path, /) -> AbstractAsyncContextManager[StockServers]:
-        """Three servers that keep their data there, with plenty of every sku."""
+        """Start three servers that store their data in `directory`, with all SKUs stocked."""
 
 
-# --- callers in this process --------------------------------------------------------------------
+# --- In-process callers -------------------------------------------------------------------------
 
-Wish = TypeVar("Wish")
-"""What a caller asks for: a sku, or the lines of an order."""
+Payload = TypeVar("Payload")
+"""The payload of a request: a SKU or the lines of an order."""
 
-Ask: TypeAlias = Callable[[int, Wish], Awaitable[Any]]
-"""The caller's number, and what it wants."""
+Send: TypeAlias = Callable[[int, Payload], Awaitable[Any]]
+"""A function that sends one request, given the caller's number and the payload."""
 
 
 @define(eq=False)
-class Callers(Generic[Wish]):
-    """`Load` of tasks in this process."""
+class Callers(Generic[Payload]):
+    """A `Load` made of tasks in this process."""
 
-    ask: Ask[Wish]
-    wishes: Sequence[Wish]
+    send: Send[Payload]
+    payloads: Sequence[Payload]
     pids: Sequence[int] = field(factory=lambda: (os.getpid(),))
     stopping: bool = False
-    _answers: list[tuple[float, float]] = field(factory=list)
+    _responses: list[tuple[float, float]] = field(factory=list)
 
-    def answers(self) -> Answers:
-        return self._answers
+    def responses(self) -> Responses:
+        return self._responses
 
     async def call(self, number: int) -> None:
-        turn, clock, answers = number * STRIDE, time.time, self._answers
-        ask, wishes = self.ask, self.wishes
-        asked = clock()
+        turn, clock, responses = number * STRIDE, time.time, self._responses
+        send, payloads = self.send, self.payloads
+        sent_at = clock()
         while not self.stopping:
-            await ask(number, wishes[turn % len(wishes)])
+            await send(number, payloads[turn % len(payloads)])
             answered = clock()
-            answers.append((answered, answered - asked))
-            turn, asked = turn + 1, answered
+            responses.append((answered, answered - sent_at))
+            turn, sent_at = turn + 1, answered
 
 
 @asynccontextmanager
 async def calling(
-    ask: Ask[Wish], callers: int, wishes: Sequence[Wish]
-) -> AsyncIterator[Callers[Wish]]:
-    """That many tasks in this process; all have their last answer when the context is left."""
-    load = Callers(ask, wishes)
+    send: Send[Payload], callers: int, payloads: Sequence[Payload]
+) -> AsyncIterator[Callers[Payload]]:
+    """Run `callers` tasks in this process. On exit, wait for their last responses."""
+    load = Callers(send, payloads)
     async with anyio.create_task_group() as group:
         for number in range(callers):
             group.start_soon(load.call, number)

@@ -1,9 +1,8 @@
-"""The floor: the least that one durable update can take here, with nothing in it but what it needs.
+"""The "floor" peer, which gives a lower bound on the latency of a durable update.
 
-A datagram goes from the caller to a leader, from there to two followers, and back. All three
-append it to a file and sync that; the leader answers when it and one follower have. The hops, the
-syncs and the event loop are those of distinv; there is no log, no store, no check, and one caller
-at a time.
+A datagram travels from the caller to a leader, on to two followers, and back. All three append it
+to a file and sync it, and the leader responds once it and one follower have done so. The hops,
+syncs and event loop match distinv's, but there is no log, store or validation, and only one caller.
 """
 
 from __future__ import annotations
@@ -23,9 +22,9 @@ from benchmarks.peers.programs import HOST, Program, Programs, free_ports, runni
 from benchmarks.workload import SKUS
 
 RECORD_BYTES = 200
-"""About what an update of one line takes in the log."""
+"""Approximate size of a one-line update in distinv's log."""
 FILE_BYTES = 64 << 20
-"""Written once before: a sync has no new size to note, as in distinv's journal."""
+"""The file is preallocated, like distinv's journal, so that a sync need not update its size."""
 
 
 class Disk:
@@ -58,16 +57,16 @@ async def receive(end: socket.socket) -> tuple[bytes, tuple[str, int]]:
 
 
 async def serve(path: str, port: int, followers: Sequence[int]) -> None:
-    """A leader when there are followers, else a follower."""
+    """Run as the leader if `followers` is given, otherwise as a follower."""
     outer, inner, disk = bound(port), bound(), Disk(path)
     while True:
-        record, asking = await receive(outer)
+        record, sender = await receive(outer)
         for follower in followers:
             inner.sendto(record, (HOST, follower))
         disk.append(record)
         while followers and (await receive(inner))[0] != record:
-            pass  # the slower follower's answer to an earlier one
-        outer.sendto(record, asking)
+            pass  # Skip the slower follower's reply to an earlier record.
+        outer.sendto(record, sender)
 
 
 @define(eq=False)
@@ -82,16 +81,16 @@ class Running:
         return self.programs.pids
 
     def load(self, work: Work, callers: int) -> AbstractAsyncContextManager[Load]:
-        return calling(self.ask, 1, SKUS)
+        return calling(self.send, 1, SKUS)
 
-    async def ask(self, caller: int = 0, sku: str = "") -> bool:
-        return await self._ask(self.ports[0])
+    async def send(self, caller: int = 0, sku: str = "") -> bool:
+        return await self._round_trip(self.ports[0])
 
     async def up(self) -> bool:
-        """The leader is asked last: it tells each follower once, and waits for an answer."""
-        return all([await self._ask(port) for port in reversed(self.ports)])
+        """Probe all servers, the leader last because it never resends to a follower."""
+        return all([await self._round_trip(port) for port in reversed(self.ports)])
 
-    async def _ask(self, port: int) -> bool:
+    async def _round_trip(self, port: int) -> bool:
         self.number += 1
         record = self.number.to_bytes(8, "little").ljust(RECORD_BYTES, b"\1")
         self.end.sendto(record, (HOST, port))
@@ -103,7 +102,7 @@ class Running:
 
 class Echo:
     name = "floor"
-    title = "a bare echo of the same hops and syncs, asyncio"
+    title = "minimal asyncio echo with the same hops and syncs as distinv"
     promises = Promises(durable="synced by a majority", linearizable="—", once="—")
     works: Sequence[Work] = ("updates",)
     callers_max: int | None = 1
@@ -123,12 +122,12 @@ class Echo:
         ]
         commands[0] += [str(port) for port in ports[1:]]
         servers = [
-            Program(f"echo {place}", command, directory / f"echo-{place}.log")
-            for place, command in enumerate(commands)
+            Program(f"echo {index}", command, directory / f"echo-{index}.log")
+            for index, command in enumerate(commands)
         ]
         with running(servers) as programs, bound() as end:
             echo = Running(programs, ports, end)
-            await until(echo.up, "the echo does not answer")
+            await until(echo.up, "the echo servers did not respond")
             yield echo
 
 

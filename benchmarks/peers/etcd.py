@@ -1,4 +1,4 @@
-"""etcd: three members, loaded by its own Go client, or by a Python one."""
+"""A three-member etcd cluster, driven by the official Go client or by a Python client."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ import anyio.to_thread
 from attrs import define, field
 
 from benchmarks.contexts import entered
-from benchmarks.peers.api import Answers, Load, PeerFailed, Promises, Work, calling
+from benchmarks.peers.api import Load, PeerFailed, Promises, Responses, Work, calling
 from benchmarks.peers.programs import (
     HOST,
     Program,
     Programs,
     free_ports,
-    lacking,
+    missing_dependency,
     running,
     until,
     version_of,
@@ -31,17 +31,17 @@ from benchmarks.workload import SKUS
 
 SOURCE = Path(__file__).with_name("etcdload.go")
 GO_PACKAGES = Path("/usr/share/gocode")
-"""Where Debian keeps the sources of Go's packages."""
+"""Debian's directory for Go package sources."""
 PROMISES = Promises(
     durable="synced by a majority",
     linearizable="updates and reads",
-    once="no: a retry is a second update, unless a transaction compares first",
+    once="no; a retry is applied again unless a transaction guards it",
 )
 
 
 @define(eq=False)
 class Members:
-    """Three members, by the ports on which they answer clients."""
+    """Three running etcd members and their client ports."""
 
     programs: Programs
     ports: Sequence[int]
@@ -53,24 +53,24 @@ class Members:
         return self.programs.pids
 
     async def leader(self) -> int:
-        """Which of them leads, as all that answer say."""
+        """Return the index of the leader, once all running members agree on it."""
         found: set[int] = set()
 
-        async def look() -> bool:
+        async def has_leader() -> bool:
             statuses = {}
-            for place, port in enumerate(self.ports):
-                if self.programs.servers[place].process is not None:
-                    statuses[place] = await anyio.to_thread.run_sync(status_of, port)
+            for index, port in enumerate(self.ports):
+                if self.programs.servers[index].process is not None:
+                    statuses[index] = await anyio.to_thread.run_sync(status_of, port)
             leaders = {each.get("leader", "0") for each in statuses.values()}
             found.clear()
             found.update(
-                place
-                for place, each in statuses.items()
+                index
+                for index, each in statuses.items()
                 if {each["header"]["member_id"]} == leaders
             )
             return len(found) == 1
 
-        await until(look, "etcd has no leader")
+        await until(has_leader, "etcd has no leader")
         return found.pop()
 
     async def kill_leader(self) -> None:
@@ -84,19 +84,19 @@ class Members:
 
 
 def status_of(port: int) -> dict[str, Any]:
-    """What a member says of itself, over its gateway for JSON."""
-    asking = urllib.request.Request(f"http://{HOST}:{port}/v3/maintenance/status", data=b"{}")
-    with urllib.request.urlopen(asking, timeout=1) as answer:
-        told: dict[str, Any] = json.load(answer)
-    return told
+    """Return a member's status from its JSON gateway."""
+    request = urllib.request.Request(f"http://{HOST}:{port}/v3/maintenance/status", data=b"{}")
+    with urllib.request.urlopen(request, timeout=1) as answer:
+        status: dict[str, Any] = json.load(answer)
+    return status
 
 
 @asynccontextmanager
 async def members(directory: Path) -> AsyncIterator[Members]:
     ports = free_ports(6)
     ports, inner = ports[:3], ports[3:]
-    names = [f"etcd-{place}" for place in range(3)]
-    everybody = ",".join(f"{name}=http://{HOST}:{port}" for name, port in zip(names, inner))
+    names = [f"etcd-{index}" for index in range(3)]
+    initial_cluster = ",".join(f"{name}=http://{HOST}:{port}" for name, port in zip(names, inner))
     servers = [
         Program(
             name,
@@ -106,7 +106,7 @@ async def members(directory: Path) -> AsyncIterator[Members]:
                 *("--advertise-client-urls", f"http://{HOST}:{port}"),
                 *("--listen-peer-urls", f"http://{HOST}:{peer_port}"),
                 *("--initial-advertise-peer-urls", f"http://{HOST}:{peer_port}"),
-                *("--initial-cluster", everybody, "--log-level", "error"),
+                *("--initial-cluster", initial_cluster, "--log-level", "error"),
             ],
             directory / f"{name}.log",
         )
@@ -118,11 +118,11 @@ async def members(directory: Path) -> AsyncIterator[Members]:
         yield started
 
 
-# --- with its own client ------------------------------------------------------------------------
+# --- With the Go client -------------------------------------------------------------------------
 
 
 def build() -> Path:
-    """The program of the callers, built when its source is new. Raises PeerFailed."""
+    """Build the Go load generator unless it is cached, and return its path. Raise PeerFailed."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "distinv-benchmarks"
     cache.mkdir(parents=True, exist_ok=True)
     built = cache / f"etcdload-{hashlib.sha256(SOURCE.read_bytes()).hexdigest()[:12]}"
@@ -135,23 +135,23 @@ def build() -> Path:
             text=True,
         )
         if done.returncode:
-            raise PeerFailed(f"etcdload.go does not build: {done.stderr.strip()}")
+            raise PeerFailed(f"cannot build etcdload.go: {done.stderr.strip()}")
     return built
 
 
 @define(eq=False)
 class GoCallers:
-    """`Load` of a program that writes its answers to a file."""
+    """A `Load` generated by a program that logs its responses to a file."""
 
     program: subprocess.Popen[bytes]
-    told: Path
+    output_path: Path
     pids: Sequence[int] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self.pids = (self.program.pid,)
 
-    def answers(self) -> Answers:
-        lines = self.told.read_bytes().rpartition(b"\n")[0].splitlines()
+    def responses(self) -> Responses:
+        lines = self.output_path.read_bytes().rpartition(b"\n")[0].splitlines()
         pairs = (line.split() for line in lines)
         return [(int(at) / 1e6, int(took) / 1e6) for at, took in pairs]
 
@@ -163,24 +163,24 @@ class LoadedByGo(Members):
 
     @asynccontextmanager
     async def _load(self, work: Work, callers: int) -> AsyncIterator[Load]:
-        told, log = self.directory / "answers", self.directory / "callers.log"
-        # What was under way when a leader died gets no answer: a caller asks again soon, but no
-        # sooner than many callers have to wait for theirs.
-        patience_ms = 200 + 2 * callers
+        output_path, log = self.directory / "answers", self.directory / "callers.log"
+        # Requests in flight when the leader dies get no response, so callers must retry soon. The
+        # timeout grows with the number of callers to stay above the normal latency.
+        timeout_ms = 200 + 2 * callers
         command = [
-            *(str(build()), "-callers", str(callers), "-patience", f"{patience_ms}ms"),
+            *(str(build()), "-callers", str(callers), "-timeout", f"{timeout_ms}ms"),
             *("-endpoints", ",".join(f"{HOST}:{port}" for port in self.ports)),
             *(() if work == "updates" else ("-read",)),
         ]
         with (
-            told.open("wb") as output,
+            output_path.open("wb") as output,
             log.open("ab") as errors,
             subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=output, stderr=errors
             ) as program,
         ):
             try:
-                yield GoCallers(program, told)
+                yield GoCallers(program, output_path)
             finally:
                 assert program.stdin is not None
                 program.stdin.close()
@@ -188,7 +188,7 @@ class LoadedByGo(Members):
 
 class Etcd:
     name = "etcd"
-    title = "etcd, its own Go client with 4 connections"
+    title = "etcd; official Go client with 4 connections"
     promises = PROMISES
     works: Sequence[Work] = ("updates", "linearizable reads")
     callers_max: int | None = None
@@ -197,9 +197,11 @@ class Etcd:
         return version_of("etcd")
 
     def missing(self) -> str:
-        reason = lacking(["etcd"], apt="etcd-server") or lacking(["go"], apt="golang-go")
+        reason = missing_dependency(["etcd"], apt="etcd-server") or missing_dependency(
+            ["go"], apt="golang-go"
+        )
         if not reason and not (GO_PACKAGES / "src/go.etcd.io/etcd/clientv3").is_dir():
-            return "no Go client of etcd here: apt-get install golang-etcd-server-dev"
+            return "the etcd Go client is not installed; run apt-get install golang-etcd-server-dev"
         return reason
 
     @asynccontextmanager
@@ -209,7 +211,7 @@ class Etcd:
             yield LoadedByGo(started.programs, started.ports, directory)
 
 
-# --- with a Python client -----------------------------------------------------------------------
+# --- With a Python client -----------------------------------------------------------------------
 
 
 @define(eq=False)
@@ -230,7 +232,7 @@ class LoadedByPython(Members):
 
 class EtcdFromPython:
     name = "etcd-python"
-    title = "etcd, aetcd (Python, asyncio), one client for each member"
+    title = "etcd; aetcd (Python, asyncio) with one client per member"
     promises = PROMISES
     works: Sequence[Work] = ("updates", "linearizable reads")
     callers_max: int | None = None
@@ -239,7 +241,9 @@ class EtcdFromPython:
         return version_of("etcd")
 
     def missing(self) -> str:
-        return lacking(["etcd"], apt="etcd-server") or lacking(modules=["aetcd"])
+        return missing_dependency(["etcd"], apt="etcd-server") or missing_dependency(
+            modules=["aetcd"]
+        )
 
     @asynccontextmanager
     async def start(self, directory: Path) -> AsyncIterator[LoadedByPython]:

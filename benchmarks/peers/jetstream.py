@@ -12,7 +12,7 @@ from benchmarks.peers.programs import (
     Loadable,
     Program,
     free_ports,
-    lacking,
+    missing_dependency,
     program_path,
     running,
     until,
@@ -30,10 +30,10 @@ cluster: {{ name: compared, listen: "127.0.0.1:{inner}", routes: [{routes}] }}
 
 class JetStream:
     name = "jetstream"
-    title = "NATS JetStream, nats-py, one connection, to the stream's leader"
+    title = "NATS JetStream; nats-py with one connection to the stream leader"
     promises = Promises(
         durable="synced by a majority (`sync_interval: always`)",
-        linearizable="updates; a read may be stale",
+        linearizable="updates only; reads may be stale",
         once="within two minutes, if the message has an id",
     )
     works: Sequence[Work] = ("updates",)
@@ -43,7 +43,7 @@ class JetStream:
         return version_of("nats-server")
 
     def missing(self) -> str:
-        return lacking(["nats-server"], ["nats"])
+        return missing_dependency(["nats-server"], ["nats"])
 
     @asynccontextmanager
     async def start(self, directory: Path) -> AsyncIterator[Loadable]:
@@ -53,14 +53,14 @@ class JetStream:
         ports, inner = ports[:3], ports[3:]
         routes = ", ".join(f'"nats://{HOST}:{port}"' for port in inner)
         servers = []
-        for place in range(3):
-            name = f"nats-{place}"
+        for index in range(3):
+            name = f"nats-{index}"
             settings = directory / f"{name}.conf"
             settings.write_text(
                 SETTINGS.format(
                     name=name,
-                    port=ports[place],
-                    inner=inner[place],
+                    port=ports[index],
+                    inner=inner[index],
                     routes=routes,
                     directory=directory / name,
                 )
@@ -71,7 +71,7 @@ class JetStream:
             leading: list[int] = []
 
             async def silent(_: Exception) -> None:
-                """While servers start, there is much that does not work yet."""
+                """Ignore errors, which are expected while the servers start."""
 
             async def made() -> bool:
                 async with await nats.connect(
@@ -84,7 +84,7 @@ class JetStream:
                     leading.append(int((leader or "").rpartition("-")[2]))
                 return True
 
-            await until(made, "JetStream makes no stream")
+            await until(made, "JetStream did not create the stream")
             address = f"nats://{HOST}:{ports[leading[-1]]}"
             async with await nats.connect(address) as client:
                 publish = client.jetstream().publish

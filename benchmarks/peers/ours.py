@@ -1,4 +1,4 @@
-"""distinv itself, at its default settings."""
+"""distinv as a peer, with its default settings."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ class Running:
         return [server.pid for server in self.servers.running if server.pid]
 
     def load(self, work: Work, callers: int) -> AbstractAsyncContextManager[Load]:
-        ask = update if work == "updates" else read
-        return calling(lambda _, sku: ask(self.inventory, sku), callers, SKUS)
+        send = update if work == "updates" else read
+        return calling(lambda _, sku: send(self.inventory, sku), callers, SKUS)
 
     @asynccontextmanager
     async def shipping(self, callers: int) -> AsyncIterator[Ship]:
@@ -63,11 +63,11 @@ class Running:
 
 class Distinv:
     name = "distinv"
-    title = "distinv, its own client, one for all callers"
+    title = "distinv; one client shared by all callers"
     promises = Promises(
         durable="synced by a majority",
         linearizable="updates and reads",
-        once="yes, over retries and changes of leader",
+        once="yes, across retries and leader changes",
     )
     works: Sequence[Work] = ("updates", "linearizable reads")
     callers_max: int | None = None

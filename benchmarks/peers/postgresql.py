@@ -1,6 +1,6 @@
-"""PostgreSQL: a primary, and two standbys one of which has to have synced what is answered.
+"""A PostgreSQL primary with two standbys, one of which must sync each commit.
 
-It does with an order what distinv does, in one function call: `postgresql.sql`.
+Each order is a single call to a function in `postgresql.sql` that does the same work as distinv.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from benchmarks.peers.programs import (
     Programs,
     as_user,
     free_ports,
-    lacking,
+    missing_dependency,
     program_path,
     running,
     until,
@@ -35,28 +35,34 @@ from benchmarks.workload import PLENTY, SKUS
 
 SCHEMA = Path(__file__).with_suffix(".sql")
 DEBIAN = Path("/usr/lib/postgresql")
-"""Where Debian keeps the servers' programs, by version; they are not on the path."""
+"""Debian's directory for the server binaries, by version. They are not on the PATH."""
 USER = "postgres"
-"""Of the package and of the database. PostgreSQL refuses to run as root."""
+"""The system user and the database user. PostgreSQL cannot run as root."""
 CONNECTIONS = 128
-"""At most so many: more callers take turns on them, as behind any pool."""
+"""Maximum number of connections. Additional callers share them, as in a connection pool."""
 SETTINGS = {
     "synchronous_standby_names": (
         "ANY 1 (s1, s2)",
-        "an answer waits for the disk of the primary and of either standby: a majority",
+        "a commit waits for the primary and either standby, which form a majority",
     ),
-    "synchronous_commit": ("on", "synced there, not only received; the default"),
-    "shared_buffers": ("512MB", "all data stay in memory"),
-    "max_wal_size": ("4GB", "no checkpoint while a load runs"),
-    "checkpoint_timeout": ("30min", "the same"),
+    "synchronous_commit": (
+        "on",
+        "the standby must sync the commit, not just receive it (the default)",
+    ),
+    "shared_buffers": ("512MB", "keeps all data in memory"),
+    "max_wal_size": ("4GB", "avoids checkpoints during a measurement"),
+    "checkpoint_timeout": ("30min", "avoids checkpoints during a measurement"),
     "random_page_cost": (
         "1.1",
-        "pages are in memory: with the default, 4, an order reads the whole table of stock",
+        "pages are in memory; with the default of 4, each order scans the whole stock table",
     ),
-    "plan_cache_mode": ("force_generic_plan", "no statement is planned twice"),
-    "max_connections": (str(CONNECTIONS + 10), "the callers', and what watches over them"),
+    "plan_cache_mode": ("force_generic_plan", "plans each statement only once"),
+    "max_connections": (
+        str(CONNECTIONS + 10),
+        "allows for the callers' connections plus monitoring",
+    ),
 }
-"""What is not at its default, with the reason."""
+"""Explicit server settings, each with its value and the reason for it."""
 
 
 @define(eq=False)
@@ -64,7 +70,7 @@ class Running:
     programs: Programs
     port: int
     call: str
-    """With an order's key, its skus and their quantities."""
+    """SQL statement that ships an order, given its key, SKUs and quantities."""
 
     @property
     def pids(self) -> Sequence[int]:
@@ -72,13 +78,13 @@ class Running:
 
     @asynccontextmanager
     async def shipping(self, callers: int) -> AsyncIterator[Ship]:
-        """One prepared call on each connection."""
+        """Ship orders through a pool of connections, each with one prepared statement."""
         from asyncpg import RaiseError
 
         count = min(callers, CONNECTIONS)
         async with entered(connected(self.port) for _ in range(count)) as connections:
             idle = [await connection.prepare(self.call) for connection in connections]
-            turn = asyncio.Semaphore(len(idle))  # whoever has waited longest is next
+            turn = asyncio.Semaphore(len(idle))  # Callers are served in FIFO order.
 
             async def ship_order(_: int, order: Order) -> bool:
                 async with turn:
@@ -98,14 +104,14 @@ class Running:
             await connection.executemany(
                 "insert into stock (sku, on_hand) values ($1, $2)", list(stock.items())
             )
-            await connection.execute("vacuum analyze stock")  # the planner knows its size
+            await connection.execute("vacuum analyze stock")  # Update the planner's statistics.
 
     async def on_hand(self) -> Mapping[str, int]:
         async with connected(self.port) as connection:
             return dict(await connection.fetch("select sku, on_hand from stock"))
 
     async def replicated(self) -> bool:
-        """Both standbys may confirm what the primary commits."""
+        """Return whether both standbys are streaming and eligible to confirm commits."""
         async with connected(self.port) as connection:
             count = await connection.fetchval(
                 "select count(*) from pg_stat_replication"
@@ -126,20 +132,20 @@ async def connected(port: int) -> AsyncIterator[Any]:
 
 
 def program(name: str) -> str:
-    """Of the newest version that is installed; the bare name when there is none."""
+    """Return the path of the newest installed version of a program, or else its bare name."""
     versions = sorted(DEBIAN.glob(f"*/bin/{name}"), key=lambda path: float(path.parts[-3]))
     return str(versions[-1]) if versions else program_path(name) or name
 
 
 def owner() -> str:
-    """Whose processes and files they are, when the suite runs as root."""
+    """Return the user to run the servers as, or an empty string unless we are root."""
     return USER if os.geteuid() == 0 else ""
 
 
 async def create(directories: Sequence[Path]) -> None:
-    """The same empty database in each: standbys begin as copies of the primary.
+    """Create the same empty database in each directory, since standbys start as copies.
 
-    Raises PeerFailed.
+    Raise PeerFailed if a command fails.
     """
     first, *others = map(str, directories)
     create = ["--username", USER, "--auth", "trust", "--no-sync", "--no-locale", "--encoding=UTF8"]
@@ -148,7 +154,7 @@ async def create(directories: Sequence[Path]) -> None:
     for command in commands:
         done = await anyio.run_process([*as_user(owner()), *command], check=False)
         if done.returncode:
-            raise PeerFailed(f"{command[0]} fails: {done.stderr.decode(errors='replace').strip()}")
+            raise PeerFailed(f"{command[0]} failed: {done.stderr.decode(errors='replace').strip()}")
 
 
 @frozen
@@ -163,16 +169,16 @@ class PostgreSql:
 
     def missing(self) -> str:
         return (
-            lacking([program("postgres")], apt="postgresql")
-            or lacking(["setpriv"], apt="util-linux")
-            or lacking(modules=["asyncpg"])
+            missing_dependency([program("postgres")], apt="postgresql")
+            or missing_dependency(["setpriv"], apt="util-linux")
+            or missing_dependency(modules=["asyncpg"])
         )
 
     @asynccontextmanager
     async def start(self, directory: Path) -> AsyncIterator[Running]:
         ports = free_ports(3)
         names = ("s0", "s1", "s2")
-        directory.chmod(0o711)  # another user's files lie in it
+        directory.chmod(0o711)  # The PostgreSQL user must be able to reach its files.
         for name in names:
             (directory / name).mkdir(0o700)
             if owner():
@@ -185,19 +191,19 @@ class PostgreSql:
                 "listen_addresses": HOST,
                 "port": port,
                 "unix_socket_directories": "",
-                "cluster_name": name,  # by which a standby is known to the primary
+                "cluster_name": name,  # The primary identifies standbys by this name.
                 "primary_conninfo": f"host={HOST} port={ports[0]} user={USER}",
             }
             command = [program("postgres"), "-D", str(directory / name)]
             command += [f"--{setting}={value}" for setting, value in settings.items()]
             log = directory / f"{name}.log"
-            # SIGQUIT: it stops at once, but gives back its shared memory.
+            # SIGQUIT stops the server immediately but lets it release its shared memory.
             servers.append(Program(name, command, log, owner(), Signals.SIGQUIT))
             if port != ports[0]:
                 (directory / name / "standby.signal").touch()
         with running(servers) as programs:
             started = Running(programs, ports[0], self.call)
-            await until(started.replicated, "PostgreSQL has no two standbys")
+            await until(started.replicated, "the two PostgreSQL standbys were not streaming")
             async with connected(ports[0]) as connection:
                 await connection.execute(SCHEMA.read_text("utf-8"))
             await started.receive(dict.fromkeys(SKUS, PLENTY))
@@ -206,21 +212,21 @@ class PostgreSql:
 
 POSTGRESQL = PostgreSql(
     "postgresql",
-    "PostgreSQL, a primary and two standbys, asyncpg, one function call for an order",
+    "PostgreSQL primary with two standbys; asyncpg with one function call per order",
     Promises(
         durable="synced by a majority",
-        linearizable="updates and reads at the primary; failover is left to other software",
-        once="yes, by the order's key",
+        linearizable="updates and reads on the primary; failover requires other software",
+        once="yes, by order key",
     ),
     "select ship($1, $2, $3)",
 )
 POSTGRESQL_EARLY = PostgreSql(
     "postgresql-early",
-    "the same; an order frees its rows before it is synced, and is answered afterwards",
+    "like `postgresql`, but an order releases its row locks before waiting for the sync",
     Promises(
         durable="synced by a majority",
-        linearizable="updates; a read may see what a crash still undoes",
-        once="yes, by the order's key",
+        linearizable="updates only; a read may see data that a crash can still undo",
+        once="yes, by order key",
     ),
     "call ship_early($1, $2, $3, null)",
 )

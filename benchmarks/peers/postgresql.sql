@@ -1,11 +1,11 @@
--- What distinv does with an order, as one function call, which is one transaction: all its lines or
--- none, each in the ledger, and once for its key.
+-- Ships an order as distinv does, in one function call and thus one transaction. The order is atomic,
+-- records each line in the ledger, and takes effect once per key.
 
 create table stock (
     sku text primary key,
     on_hand bigint not null,
     reserved bigint not null default 0
-) with (fillfactor = 70);  -- a changed row stays on its page, and no index has to change
+) with (fillfactor = 70);  -- Updated rows stay on their page, so no index has to change.
 
 create table orders (
     id bigint generated always as identity,
@@ -28,10 +28,10 @@ declare
     shipped_count bigint;
 begin
     insert into orders (key) values (order_key) on conflict do nothing returning id into new_id;
-    if new_id is null then  -- a retry: the order has been shipped
+    if new_id is null then  -- This is a retry of an order that was already shipped.
         return (select id from orders where key = order_key);
     end if;
-    if cardinality(skus) > 1 then  -- all lock in the same sequence, so that there is no deadlock
+    if cardinality(skus) > 1 then  -- Lock rows in a fixed order to avoid deadlocks.
         perform from stock where sku = any (skus) order by sku for update;
     end if;
     with shipped as (
@@ -44,22 +44,22 @@ begin
     select new_id, sku, -quantity, on_hand from shipped;
     get diagnostics shipped_count = row_count;
     if shipped_count < cardinality(skus) then
-        raise exception 'insufficient stock';  -- and nothing of the above has happened
+        raise exception 'insufficient stock';  -- This rolls back the whole order.
     end if;
     return new_id;
 end
 $$;
 
--- A transaction holds the rows that it has changed until a standby has synced it, and whoever wants
--- the same article waits for that. Here the order's own commit waits for nothing and frees its rows;
--- an empty one behind it waits for the disks, on which both are then: the answer promises the same.
--- But others may see meanwhile what a crash still undoes.
+-- A transaction holds its row locks until a standby has synced it, which blocks other orders for the
+-- same item. This variant commits the order asynchronously, releasing the locks, and then waits for
+-- an empty synchronous commit. That syncs both transactions, so the response is just as durable.
+-- However, other sessions may meanwhile see data that a crash can still undo.
 create procedure ship_early(order_key text, skus text[], quantities bigint[], inout order_id bigint)
 language plpgsql as $$
 begin
     order_id := ship(order_key, skus, quantities);
     set local synchronous_commit = off;
     commit;
-    perform pg_logical_emit_message(true, '', '');  -- without anything to write it would not wait
+    perform pg_logical_emit_message(true, '', '');  -- A commit only waits if it wrote something.
 end
 $$;

@@ -1,4 +1,4 @@
-"""Servers of peers: programs that are started here, and never outlive the suite."""
+"""Process management for the peers' servers, which must never outlive the suite."""
 
 from __future__ import annotations
 
@@ -19,32 +19,32 @@ from benchmarks.peers.api import Load, PeerFailed, Work
 from distinv.testing.ports import ReservedPorts
 
 HOST = "127.0.0.1"
-PATIENCE_S = 30.0
-_LOOK_S = 0.05
+TIMEOUT_S = 30.0
+_POLL_S = 0.05
 
 
 @define(eq=False)
 class Program:
-    """One server: its command, its log, and its process while it runs."""
+    """One server's command, log file and running process."""
 
     name: str
     command: Sequence[str]
     log: Path
     user: str = ""
-    """Whose process it is; empty: that of whoever runs the suite."""
-    last_signal: Signals = Signals.SIGKILL
-    """SIGKILL leaves no server time to write; some have to put away what the kernel keeps."""
+    """User to run the process as; empty for the current user."""
+    stop_signal: Signals = Signals.SIGKILL
+    """Signal that stops the server. Some servers need a gentler one to free kernel resources."""
     process: subprocess.Popen[bytes] | None = None
 
     @property
     def pid(self) -> int:
         if self.process is None or self.process.poll() is not None:
-            raise PeerFailed(f"{self.name} has ended: {self.last_words()}")
+            raise PeerFailed(f"{self.name} exited: {self.last_log_line()}")
         return self.process.pid
 
     def start(self) -> None:
-        # Whatever ends the suite ends its servers: the kernel sees to it, where it can be asked.
-        signal = self.last_signal.name.removeprefix("SIG")
+        # If setpriv is available, have the kernel stop the server when the suite dies.
+        signal = self.stop_signal.name.removeprefix("SIG")
         tied = ["setpriv", "--pdeathsig", signal] if shutil.which("setpriv") else []
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
@@ -56,17 +56,17 @@ class Program:
             )
 
     def kill(self) -> None:
-        """Nothing when it does not run."""
+        """Stop the server if it is running."""
         process, self.process = self.process, None
         if process is not None:
-            process.send_signal(self.last_signal)
+            process.send_signal(self.stop_signal)
             process.wait()
             if process.stdin is not None:
                 process.stdin.close()
 
-    def last_words(self) -> str:
+    def last_log_line(self) -> str:
         lines = self.log.read_text("utf-8", "replace").strip().splitlines()
-        return lines[-1] if lines else "it said nothing"
+        return lines[-1] if lines else "(no output)"
 
 
 @define(eq=False)
@@ -82,7 +82,7 @@ class Programs:
 
 @define(eq=False)
 class Loadable:
-    """The servers of a peer that is started, put under load and stopped, and nothing else."""
+    """Running servers that support only load, not kills or restarts."""
 
     programs: Programs
     load: Callable[[Work, int], AbstractAsyncContextManager[Load]]
@@ -94,9 +94,9 @@ class Loadable:
 
 @contextmanager
 def running(servers: Sequence[Program]) -> Iterator[Programs]:
-    """Start them all; kill them at the end: their data are of no more use.
+    """Start the servers and kill them on exit, since their data is disposable.
 
-    When a peer fails whose server has ended, the server's last words are told as well.
+    If the block raises PeerFailed and a server has exited, add its last log line to the error.
     """
     programs = Programs(list(servers))
     try:
@@ -106,7 +106,7 @@ def running(servers: Sequence[Program]) -> Iterator[Programs]:
     except PeerFailed as error:
         for server in servers:
             if server.process is not None and server.process.poll() is not None:
-                why = f"{server.name} has ended: {server.last_words()}"
+                why = f"{server.name} exited: {server.last_log_line()}"
                 raise PeerFailed(f"{error}; {why}") from error
         raise
     finally:
@@ -115,26 +115,26 @@ def running(servers: Sequence[Program]) -> Iterator[Programs]:
 
 
 async def until(holds: Callable[[], Awaitable[bool]], what: str) -> None:
-    """Ask again and again; an answer that fails is none. Raises PeerFailed."""
+    """Poll until `holds` returns true, ignoring its errors. Raise PeerFailed on timeout."""
     last: Exception | None = None
-    with anyio.move_on_after(PATIENCE_S):
+    with anyio.move_on_after(TIMEOUT_S):
         while True:
             try:
                 if await holds():
                     return
-            except Exception as error:  # of whichever client the peer has
+            except Exception as error:  # Each peer's client has its own exception types.
                 last = error
-            await anyio.sleep(_LOOK_S)
-    raise PeerFailed(f"{what} after {PATIENCE_S:g} s" + (f": {last!r}" if last else ""))
+            await anyio.sleep(_POLL_S)
+    raise PeerFailed(f"{what} after {TIMEOUT_S:g} s" + (f": {last!r}" if last else ""))
 
 
 def as_user(name: str) -> list[str]:
-    """What a command begins with to run as that user; nothing for whoever runs the suite."""
+    """Return the command prefix that runs a program as user `name`; empty if `name` is empty."""
     return ["setpriv", "--reuid", name, "--regid", name, "--clear-groups"] if name else []
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports that no system gives to clients, so that a restarted server finds its own free."""
+    """Return free ports outside the ephemeral range, so that restarted servers can rebind them."""
     ports = ReservedPorts()
     try:
         return [ports.take() for _ in range(count)]
@@ -143,28 +143,30 @@ def free_ports(count: int) -> list[int]:
 
 
 def program_path(name: str) -> str | None:
-    """Where a program is: beside this Python, as packages install them, or on the path."""
+    """Find a program next to the Python interpreter or on the PATH."""
     beside = Path(sys.executable).parent / name
     return str(beside) if beside.exists() else shutil.which(name)
 
 
 def version_of(program: str, option: str = "--version") -> str:
-    """What a program says of itself when it is asked; empty when it says no number."""
+    """Return the version number that a program prints, or an empty string."""
     path = program_path(program)
     if path is None:
         return ""
-    said = subprocess.run([path, option], capture_output=True, text=True, check=False)
-    found = re.search(r"\d+(\.\d+)+", said.stdout)
+    output = subprocess.run([path, option], capture_output=True, text=True, check=False)
+    found = re.search(r"\d+(\.\d+)+", output.stdout)
     return found.group() if found else ""
 
 
-def lacking(programs: Sequence[str] = (), modules: Sequence[str] = (), apt: str = "") -> str:
-    """What of these is not installed, and how to get it; empty when all is there."""
+def missing_dependency(
+    programs: Sequence[str] = (), modules: Sequence[str] = (), apt: str = ""
+) -> str:
+    """Name the first missing dependency and how to install it, or return an empty string."""
     absent = [name for name in programs if program_path(name) is None]
     if absent:
         how = f"apt-get install {apt}" if apt else "pip install -e '.[benchmarks]'"
-        return f"no {absent[0]} here: {how}"
+        return f"{absent[0]} is not installed; run {how}"
     for name in modules:
         if importlib.util.find_spec(name) is None:
-            return f"no Python module {name} here: pip install -e '.[benchmarks]'"
+            return f"the Python module {name} is not installed; run pip install -e '.[benchmarks]'"
     return ""

@@ -1,4 +1,4 @@
-"""Redis: a primary that syncs every write, and two replicas, one of which has to have it."""
+"""A Redis primary that syncs every write and waits for one of two replicas."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from benchmarks.peers.programs import (
     Loadable,
     Program,
     free_ports,
-    lacking,
+    missing_dependency,
     running,
     until,
     version_of,
@@ -22,13 +22,15 @@ from benchmarks.peers.programs import (
 from benchmarks.workload import SKUS
 
 WAITAOF_SINCE = (7, 2)
-"""From then on a replica can be waited for until it has synced, too."""
+"""First Redis version that can wait for a replica to sync."""
 
 
 @asynccontextmanager
 async def decreasing(port: int, wait: Sequence[Any], callers: int) -> AsyncIterator[Load]:
-    """`wait`: the command that ends an update when enough servers have it. It blocks its
-    connection, so every caller has one."""
+    """Run callers that decrement a key and then send the command `wait` to await replication.
+
+    That command blocks its connection, so each caller has its own.
+    """
     from redis.asyncio import Redis
 
     async with entered(Redis(host=HOST, port=port) for _ in range(callers)) as clients:
@@ -56,7 +58,7 @@ class RedisAof:
     @property
     def title(self) -> str:
         wait = "WAITAOF 1 1" if self.syncs_replica else "WAIT 1"
-        return f"Redis, AOF `always` and `{wait}`, redis-py (asyncio)"
+        return f"Redis with AOF `always` and `{wait}`; redis-py (asyncio)"
 
     @property
     def promises(self) -> Promises:
@@ -64,7 +66,7 @@ class RedisAof:
         held = "synced by the primary; one replica has it in memory"
         return Promises(
             durable=synced if self.syncs_replica else held,
-            linearizable="no: a failover may lose answered updates",
+            linearizable="no; a failover may lose acknowledged updates",
             once="no",
         )
 
@@ -72,7 +74,9 @@ class RedisAof:
         return version_of("redis-server")
 
     def missing(self) -> str:
-        return lacking(["redis-server"], apt="redis-server") or lacking(modules=["redis"])
+        return missing_dependency(["redis-server"], apt="redis-server") or missing_dependency(
+            modules=["redis"]
+        )
 
     @asynccontextmanager
     async def start(self, directory: Path) -> AsyncIterator[Loadable]:
@@ -80,25 +84,25 @@ class RedisAof:
 
         ports = free_ports(3)
         servers = []
-        for place, port in enumerate(ports):
-            name = f"redis-{place}"
+        for index, port in enumerate(ports):
+            name = f"redis-{index}"
             (directory / name).mkdir()
             command = [
                 *("redis-server", "--port", str(port), "--bind", HOST),
                 *("--dir", str(directory / name), "--save", ""),
                 *("--appendonly", "yes", "--appendfsync", "always"),
                 *("--repl-diskless-sync-delay", "0"),
-                *(("--replicaof", HOST, str(ports[0])) if place else ()),
+                *(("--replicaof", HOST, str(ports[0])) if index else ()),
             ]
             servers.append(Program(name, command, directory / f"{name}.log"))
         with running(servers) as programs:
 
             async def replicated() -> bool:
                 async with Redis(host=HOST, port=ports[0]) as client:
-                    told: dict[str, Any] = await client.info("replication")
-                    online = [told.get(f"slave{place}", {}).get("state") for place in range(2)]
+                    info: dict[str, Any] = await client.info("replication")
+                    online = [info.get(f"slave{index}", {}).get("state") for index in range(2)]
                     return online == ["online", "online"]
 
-            await until(replicated, "Redis has no two replicas")
+            await until(replicated, "the two Redis replicas were not online")
             wait = ("WAITAOF", 1, 1, 0) if self.syncs_replica else ("WAIT", 1, 0)
             yield Loadable(programs, lambda _, callers: decreasing(ports[0], wait, callers))

@@ -1,4 +1,4 @@
-"""PySyncObj: a Python object that three processes replicate. Its callers live in one of them."""
+"""PySyncObj, which replicates a Python object across three processes. Callers run in the leader."""
 
 from __future__ import annotations
 
@@ -12,47 +12,59 @@ from pathlib import Path
 import anyio
 from attrs import define, field
 
-from benchmarks.peers.api import Answers, Load, Promises, Work
-from benchmarks.peers.programs import Program, Programs, free_ports, lacking, running, until
+from benchmarks.peers.api import Load, Promises, Responses, Work
+from benchmarks.peers.programs import (
+    Program,
+    Programs,
+    free_ports,
+    missing_dependency,
+    running,
+    until,
+)
 
 VARIANTS = {
     "journal": (
-        "a journal, default settings",
-        "in a mapped file of a majority, not synced",
-        "updates, while no machine fails; reads are local",
+        "a journal and default settings",
+        "written to a memory-mapped file by a majority, not synced",
+        "updates only, unless a machine fails; reads are local",
     ),
     "synced": (
-        "no batches, a journal that the suite makes sync every entry",
-        "synced by a majority, but for its votes",
-        "updates; reads are local",
+        "no batching and a journal patched to sync every entry",
+        "synced by a majority, but votes are not",
+        "updates only; reads are local",
     ),
     "memory": (
-        "no batches, in memory",
-        "nothing",
-        "updates, while no server restarts; reads are local",
+        "no batching and no journal",
+        "in memory only",
+        "updates only, unless a server restarts; reads are local",
     ),
 }
-"""What runs, and what it promises. By default it sends what has come together
-ten times a second (`appendEntriesUseBatch`): few callers wait for that."""
+"""The setup, durability and linearizability of each variant.
+
+By default, PySyncObj sends a batch ten times per second (`appendEntriesUseBatch`), which dominates
+the latency when there are few callers.
+"""
 
 
 @define(eq=False)
 class InnerCallers:
-    """`Load` inside a server: its answers are there when it has stopped."""
+    """A `Load` that runs inside a server and reports its responses only after it stops."""
 
-    told: Path
+    output_path: Path
     pids: Sequence[int] = ()
-    _answers: list[tuple[float, float]] = field(factory=list)
+    _responses: list[tuple[float, float]] = field(factory=list)
 
-    def answers(self) -> Answers:
-        return self._answers
+    def responses(self) -> Responses:
+        return self._responses
 
     async def finish(self) -> None:
         async def done() -> bool:
-            self._answers[:] = [(at, took) for at, took in json.loads(self.told.read_text())]
+            self._responses[:] = [
+                (at, took) for at, took in json.loads(self.output_path.read_text())
+            ]
             return True
 
-        await until(done, "PySyncObj's callers do not stop")
+        await until(done, "PySyncObj's callers did not stop")
 
 
 @define(eq=False)
@@ -73,12 +85,12 @@ class Running:
     async def _load(self, callers: int) -> AsyncIterator[Load]:
         self.rounds += 1
         load = InnerCallers(self.directory / f"answers-{self.rounds}")
-        self._tell(f"{callers} {load.told}")
+        self._send(f"{callers} {load.output_path}")
         yield load
-        self._tell("stop")
+        self._send("stop")
         await load.finish()
 
-    def _tell(self, line: str) -> None:
+    def _send(self, line: str) -> None:
         assert self.leader.process is not None
         assert self.leader.process.stdin is not None
         self.leader.process.stdin.write(line.encode() + b"\n")
@@ -93,7 +105,7 @@ class PySyncObj:
         self._variant = variant
         self.name = "pysyncobj" if variant == "journal" else f"pysyncobj-{variant}"
         what, durable, linearizable = VARIANTS[variant]
-        self.title = f"PySyncObj, {what}; callers inside the leader"
+        self.title = f"PySyncObj with {what}; callers run in the leader"
         self.promises = Promises(
             durable=durable,
             linearizable=linearizable,
@@ -104,7 +116,7 @@ class PySyncObj:
         return installed_version("pysyncobj")
 
     def missing(self) -> str:
-        return lacking(modules=["pysyncobj"])
+        return missing_dependency(modules=["pysyncobj"])
 
     @asynccontextmanager
     async def start(self, directory: Path) -> AsyncIterator[Running]:
@@ -122,11 +134,11 @@ class PySyncObj:
         with running(servers) as programs:
 
             def leading() -> list[Program]:
-                return [server for server in servers if server.last_words() == "leads"]
+                return [server for server in servers if server.last_log_line() == "leads"]
 
             async def led() -> bool:
                 return len(leading()) == 1
 
             await until(led, "PySyncObj has no leader")
-            await anyio.sleep(0.5)  # the others hear of it
+            await anyio.sleep(0.5)  # Give the followers time to learn of the leader.
             yield Running(programs, leading()[0], directory)

@@ -1,8 +1,8 @@
-"""One process of PySyncObj: VARIANT DIRECTORY PORT OTHER-PORT…
+"""One PySyncObj server. Arguments: VARIANT DIRECTORY PORT OTHER-PORT…
 
-It says "leads" or "follows" whenever that changes. A line "64 FILE" on standard input starts so
-many callers, "stop" ends them, and then all answers are in that file. They call from PySyncObj's
-own thread, by callback, which is the fastest way there is.
+The server prints "leads" or "follows" whenever its role changes. The line "64 FILE" on standard
+input starts 64 callers; "stop" stops them and writes their responses to FILE. The callers are
+callbacks on PySyncObj's own thread, which is the fastest way to use it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Stock(SyncObj):  # type: ignore[misc]
         super().__init__(
             f"127.0.0.1:{port}",
             [f"127.0.0.1:{other}" for other in others],
-            SyncObjConf(onStateChanged=say, **settings),
+            SyncObjConf(onStateChanged=print_role, **settings),
         )
 
     @replicated  # type: ignore[untyped-decorator]
@@ -38,17 +38,17 @@ class Stock(SyncObj):  # type: ignore[misc]
 
 
 def settings_of(variant: str, journal: str) -> dict[str, Any]:
-    """See `syncobj.VARIANTS`."""
+    """Return the settings for one of `syncobj.VARIANTS`."""
     at_once = {"appendEntriesUseBatch": False}
     if variant == "memory":
         return at_once
-    # `flushJournal` would be the setting that syncs. 0.3.17 has none, and takes no notice of it.
+    # `flushJournal` should enable syncing, but version 0.3.17 has no such setting and ignores it.
     kept = {"journalFile": journal, "flushJournal": True}
     return kept if variant == "journal" else kept | at_once
 
 
 def sync_every_entry() -> None:
-    """Its journal can flush itself, and nothing in 0.3.17 ever asks it to."""
+    """Patch the journal to flush after every entry, which version 0.3.17 never does."""
     add = FileJournal.add
 
     def add_and_flush(journal: Any, *entry: Any) -> None:
@@ -58,36 +58,36 @@ def sync_every_entry() -> None:
     FileJournal.add = add_and_flush
 
 
-def say(_: int, now: int) -> None:
+def print_role(_: int, now: int) -> None:
     print("leads" if now == 2 else "follows", flush=True)
 
 
 class Callers:
-    def __init__(self, stock: Stock, count: int, told: Path) -> None:
-        self._stock, self._told = stock, told
-        self._answers: list[tuple[float, float]] = []
+    def __init__(self, stock: Stock, count: int, output_path: Path) -> None:
+        self._stock, self._output_path = stock, output_path
+        self._responses: list[tuple[float, float]] = []
         self._stopped = threading.Event()
         for number in range(count):
             self._call(number * STRIDE)
 
     def _call(self, turn: int) -> None:
-        asked = time.time()
-        answered = partial(self._answered, turn, asked)
+        sent_at = time.time()
+        answered = partial(self._answered, turn, sent_at)
         self._stock.ship(SKUS[turn % len(SKUS)], 1, callback=answered)
 
-    def _answered(self, turn: int, asked: float, _: Any, problem: int) -> None:
+    def _answered(self, turn: int, sent_at: float, _: Any, problem: int) -> None:
         if self._stopped.is_set():
             return
         if not problem:
             now = time.time()
-            self._answers.append((now, now - asked))
+            self._responses.append((now, now - sent_at))
         self._call(turn + 1)
 
     def stop(self) -> None:
         self._stopped.set()
-        whole = self._told.with_suffix(".part")
-        whole.write_text(json.dumps(list(self._answers)))
-        whole.rename(self._told)
+        whole = self._output_path.with_suffix(".part")
+        whole.write_text(json.dumps(list(self._responses)))
+        whole.rename(self._output_path)
 
 
 def main() -> None:
@@ -103,7 +103,7 @@ def main() -> None:
         else:
             count, _, path = line.strip().partition(" ")
             callers = Callers(stock, int(count), Path(path))
-    os._exit(0)  # whoever started it has gone
+    os._exit(0)  # The parent process has exited.
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Benchmarks in virtual time: what a round counts does not depend on how busy the machine is."""
+"""A fixture that runs benchmarks in virtual time, so that machine load cannot affect them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.testing import jumping_clock
 
 @pytest.fixture
 def run_in_virtual_time(monkeypatch):
-    """Like `anyio.run`. The clock moves only while all tasks sleep, so a fake system has to."""
+    """Return a replacement for `anyio.run`. Fakes must sleep, or the clock does not advance."""
     for module in (turns, api):
         monkeypatch.setattr(module, "time", SimpleNamespace(time=anyio.current_time))
     monkeypatch.setattr(turns, "WARM_UP_S", 0)

@@ -1,4 +1,4 @@
-"""The comparison with peers, with peers that need nothing installed."""
+"""Tests of the peer comparison, using peers that need no installation."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from benchmarks.compare import Rounds
 from benchmarks.peers.api import Load, PeerFailed, Promises, Work, calling
 from benchmarks.peers.echo import Echo
 from benchmarks.peers.etcd import GoCallers
-from benchmarks.peers.programs import Program, lacking, running
+from benchmarks.peers.programs import Program, missing_dependency, running
 from benchmarks.turns import Loop
 from benchmarks.workload import SKUS
 
 
 @define(eq=False)
 class Fake:
-    """Its only server is the test."""
+    """A fake peer whose only server is the test process."""
 
     name: str
     absent: str = ""
@@ -52,7 +52,7 @@ class Fake:
     def load(self, work: Work, callers: int) -> AbstractAsyncContextManager[Load]:
         async def answer(number: int, sku: str) -> None:
             if self.fails:
-                raise ConnectionError("nobody there")
+                raise ConnectionError("unreachable")
             await anyio.sleep(0.1 if self.hangs else 0.003)
 
         return calling(answer, callers, SKUS)
@@ -69,7 +69,7 @@ def run(monkeypatch, run_in_virtual_time):
     return run
 
 
-def test_who_is_absent_or_fails_is_left_out_with_a_reason(
+def test_missing_or_failing_peer_is_skipped_with_reason(
     run, capsys: pytest.CaptureFixture[str]
 ) -> None:
     found = run(
@@ -78,28 +78,28 @@ def test_who_is_absent_or_fails_is_left_out_with_a_reason(
         Fake("absent", absent="apt-get install absent"),
         Fake("broken", fails=True),
     )
-    told = found["compare"]
-    assert told["peers"].keys() == {"distinv", "other"}
-    assert told["absent"] == {
+    data = found["compare"]
+    assert data["peers"].keys() == {"distinv", "other"}
+    assert data["absent"] == {
         "absent": "apt-get install absent",
-        "broken": "failed in round 1: ConnectionError: nobody there",
+        "broken": "failed in round 1: ConnectionError: unreachable",
     }
-    assert {(row["peer"], row["what"], row["callers"]) for row in told["rows"]} == {
+    assert {(row["peer"], row["what"], row["callers"]) for row in data["rows"]} == {
         (peer, *kind)
         for peer in ("distinv", "other")
         for kind in (("updates", 2), ("linearizable reads", 64))
     }
     compare.show(found)
-    assert "without absent: apt-get install absent" in capsys.readouterr().out
+    assert "skipped absent: apt-get install absent" in capsys.readouterr().out
 
 
-def test_a_round_without_any_answer_is_told(run) -> None:
-    told = run(Fake("distinv"), Fake("slow", hangs=True))["compare"]
-    assert {row["peer"] for row in told["rows"]} == {"distinv"}
-    assert told["peers"]["slow"]["silent"][0] == "2 callers, round 1"
+def test_round_without_responses_is_reported(run) -> None:
+    data = run(Fake("distinv"), Fake("slow", hangs=True))["compare"]
+    assert {row["peer"] for row in data["rows"]} == {"distinv"}
+    assert data["peers"]["slow"]["silent"][0] == "2 callers, round 1"
 
 
-def test_without_distinv_there_is_nothing_to_compare(run) -> None:
+def test_comparison_fails_if_distinv_fails(run) -> None:
     with pytest.raises(BaseExceptionGroup):
         run(Fake("distinv", fails=True))
 
@@ -109,36 +109,39 @@ def loops(*rates: float) -> dict[int, Loop]:
     return dict(enumerate(each))
 
 
-def test_ratios_are_taken_within_a_round() -> None:
-    """The machine was ten times slower in the second round, for both."""
+def test_ratios_are_computed_per_round() -> None:
+    """Both peers were ten times slower in the second round."""
     ours, theirs = Rounds(Fake("distinv")), Rounds(Fake("other"))
     ours.loops["updates", 64] = loops(300, 30, 400)
     theirs.loops["updates", 64] = loops(100, 10, 100)
     for each in (ours, theirs):
         each.idle_percent, each.peak_mb = [1.0], [50.0]
-    row = compare.tell([ours, theirs])["rows"][1]
+    row = compare.summarize([ours, theirs])["rows"][1]
     assert row["peer"] == "other"
     assert row["per_s"] == {"median": 100, "min": 10, "max": 100}
     assert row["times_per_s"] == {"median": 3, "min": 3, "max": 4}
     assert row["latency_ms"] == [10]
 
 
-def test_the_answers_of_a_program_that_is_still_writing(tmp_path: Path) -> None:
-    told = tmp_path / "answers"
-    told.write_bytes(b"1700000000000000 1500\n1700000000002000 500\n17000000")
+def test_go_callers_ignore_partially_written_line(tmp_path: Path) -> None:
+    output_path = tmp_path / "answers"
+    output_path.write_bytes(b"1700000000000000 1500\n1700000000002000 500\n17000000")
     program: Any = SimpleNamespace(pid=1)
-    assert GoCallers(program, told).answers() == [(1.7e9, 0.0015), (1.7e9 + 0.002, 0.0005)]
+    assert GoCallers(program, output_path).responses() == [(1.7e9, 0.0015), (1.7e9 + 0.002, 0.0005)]
 
 
-def test_what_is_not_installed_is_named_with_the_way_to_get_it() -> None:
-    assert lacking(["python"], ["json"]) == ""
-    assert lacking(["no-such-thing"], apt="thing") == "no no-such-thing here: apt-get install thing"
-    assert "pip install" in lacking(modules=["no_such_thing"])
+def test_missing_dependency_message_says_how_to_install_it() -> None:
+    assert missing_dependency(["python"], ["json"]) == ""
+    assert (
+        missing_dependency(["no-such-thing"], apt="thing")
+        == "no-such-thing is not installed; run apt-get install thing"
+    )
+    assert "pip install" in missing_dependency(modules=["no_such_thing"])
 
 
 @pytest.mark.parametrize("late", [False, True])
-def test_the_floor_answers(tmp_path: Path, late: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its leader waited for ever for followers that had not bound their ports when it was asked."""
+def test_floor_peer_responds(tmp_path: Path, late: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The leader would wait forever if it were probed before the followers bound their ports."""
 
     def start(server: Program, started: Callable[[Program], None] = Program.start) -> None:
         if late and server.name != "echo 0":
@@ -151,22 +154,22 @@ def test_the_floor_answers(tmp_path: Path, late: bool, monkeypatch: pytest.Monke
         async with Echo().start(tmp_path) as servers:
             assert len(servers.pids) == 3
             async with servers.load("updates", 1) as load:
-                while len(load.answers()) < 3:
+                while len(load.responses()) < 3:
                     await anyio.sleep(0.01)
 
     anyio.run(ask)
 
 
-def test_a_server_that_has_ended_says_its_last_words(tmp_path: Path) -> None:
+def test_exited_server_error_includes_last_log_line(tmp_path: Path) -> None:
     server = Program("shortlived", ["sh", "-c", "echo first; echo no disk"], tmp_path / "log")
     with running([server]) as programs:
         assert server.process is not None
         server.process.wait()
-        with pytest.raises(PeerFailed, match="shortlived has ended: no disk"):
+        with pytest.raises(PeerFailed, match="shortlived exited: no disk"):
             _ = programs.pids
 
 
-def test_a_peer_that_fails_says_which_of_its_servers_has_ended(tmp_path: Path) -> None:
+def test_peer_failure_names_the_exited_server(tmp_path: Path) -> None:
     server = Program("shortlived", ["sh", "-c", "echo no disk"], tmp_path / "log")
 
     def use() -> None:
@@ -175,5 +178,5 @@ def test_a_peer_that_fails_says_which_of_its_servers_has_ended(tmp_path: Path) -
             server.process.wait()
             raise PeerFailed("no leader")
 
-    with pytest.raises(PeerFailed, match="no leader; shortlived has ended: no disk"):
+    with pytest.raises(PeerFailed, match="no leader; shortlived exited: no disk"):
         use()

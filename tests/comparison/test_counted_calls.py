@@ -1,16 +1,18 @@
-"""How much of distinv a sale runs through, counted."""
+"""Tests of the benchmark that counts function calls per sale."""
 
 from __future__ import annotations
 
 from benchmarks import calls
 
 
-def test_what_a_sale_runs_through_is_counted_the_same_each_time(monkeypatch):
+def test_call_count_per_sale_is_deterministic(monkeypatch):
     monkeypatch.setattr(calls, "SALES", 64)
     first, second = calls.count(1), calls.count(1)
     own = calls.own_calls(first)
     assert own == calls.own_calls(second)
     names = {function for _, _, function in own}
-    assert {"ship", "submit", "_ship"} <= names, "client, leader and store"
+    assert {"ship", "submit", "_ship"} <= names, (
+        "the count must cover the client, the leader and the store"
+    )
     assert not any("testing" in file for file, _, _ in own)
     assert calls.c_calls(first) > 0

@@ -1,4 +1,4 @@
-"""What processes cost, as Linux tells it."""
+"""Tests of reading CPU usage from /proc."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from benchmarks.machine import cpu_us, family_cpu_us
 BUSY = "import time\nwhile time.process_time() < 0.3: pass\nprint(flush=True)\ninput()"
 
 
-def test_a_server_costs_what_its_processes_cost_while_they_run_and_afterwards() -> None:
+def test_family_cpu_time_includes_running_and_exited_children() -> None:
     own, family = cpu_us(os.getpid()), family_cpu_us(os.getpid())
     with subprocess.Popen(
         [sys.executable, "-c", BUSY], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

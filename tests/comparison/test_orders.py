@@ -1,4 +1,4 @@
-"""Orders beside PostgreSQL: who does not keep its promises is not compared."""
+"""Tests of the orders benchmark, which excludes systems that break their guarantees."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from benchmarks.workload import PLENTY, SKUS
 
 @define(eq=False)
 class Fake:
-    """A stock in this process; `flaw` is what it does wrong."""
+    """An in-process stock system with an optional bug, named by `flaw`."""
 
     name: str
     flaw: str = ""
@@ -76,7 +76,7 @@ def run(monkeypatch, run_in_virtual_time):
     return run
 
 
-def test_every_workload_has_its_figures_and_ratios(run, capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_workload_reports_rates_and_ratios(run, capsys: pytest.CaptureFixture[str]) -> None:
     found = run(Fake("distinv"), Fake("postgresql"))
     assert orders.succeeded(found)
     rows = found["orders"]["rows"]
@@ -85,31 +85,31 @@ def test_every_workload_has_its_figures_and_ratios(run, capsys: pytest.CaptureFi
     ]
     assert all(row["per_s"]["median"] > 0 and row["times_per_s"]["median"] > 0 for row in rows)
     heading, _, *lines = orders.markdown(found)
-    assert heading == "| orders per second | distinv | postgresql | distinv / postgresql |"
+    assert heading == "| Orders per second | distinv | postgresql | distinv / postgresql |"
     assert len(lines) == len(orders.WORKLOADS)
     promised = list(report.promises(found | {"compare": found["orders"]}))
     assert [line[:6] for line in promised if line.startswith("| `")] == ["| `dis", "| `pos"]
     orders.show(found)
-    assert "64 callers, all want one article" in capsys.readouterr().out
+    assert "64 callers, one hot item" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
     ("flaw", "reason"),
     [
         ("absent", "apt-get install it"),
-        ("repeats", "a repeated order had another answer than at first"),
-        ("oversells", "30 pieces were there, and 64 orders were shipped"),
+        ("repeats", "a repeated order returned a different result"),
+        ("oversells", "64 orders were shipped from 30 units"),
         ("forgets", f"{PLENTY} of {SKUS[0]} are on hand"),
     ],
 )
-def test_who_does_something_else_is_left_out(flaw: str, reason: str, run) -> None:
+def test_peer_that_fails_the_check_is_excluded(flaw: str, reason: str, run) -> None:
     found = run(Fake("distinv"), Fake("other", flaw))
     assert reason in found["orders"]["absent"]["other"]
     assert {row["peer"] for row in found["orders"]["rows"]} == {"distinv"}
     assert not orders.succeeded(found)
 
 
-def test_baskets_are_the_same_for_everybody_and_name_no_sku_twice() -> None:
+def test_baskets_are_deterministic_and_have_distinct_skus() -> None:
     for workload in orders.WORKLOADS:
         baskets = workload.baskets()
         assert baskets == workload.baskets()
@@ -118,7 +118,7 @@ def test_baskets_are_the_same_for_everybody_and_name_no_sku_twice() -> None:
 
 
 @pytest.mark.parametrize("system", [POSTGRESQL, POSTGRESQL_EARLY], ids=lambda each: each.name)
-def test_postgresql_ships_all_lines_or_none_and_once_for_a_key(
+def test_postgresql_orders_are_atomic_and_idempotent(
     system: PostgreSql,
 ) -> None:
     if system.missing():

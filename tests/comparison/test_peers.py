@@ -1,4 +1,4 @@
-"""A peer is compared as the version that is here does it."""
+"""Tests that a peer's configuration follows its installed version."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ def install(directory: Path, monkeypatch: pytest.MonkeyPatch, name: str, says: s
         ("Redis server v=8.0.0 sha=00000000:0 malloc=jemalloc-5.3.0", "8.0.0", True),
     ],
 )
-def test_redis_syncs_a_replica_where_it_can(
+def test_redis_waits_for_replica_sync_if_supported(
     says: str, version: str, synced: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It was compared with the weaker `WAIT` though it had `WAITAOF`."""
+    """Redis must use `WAITAOF` when it is available, rather than the weaker `WAIT`."""
     install(tmp_path, monkeypatch, "redis-server", says)
     redis = RedisAof()
     assert redis.version() == version
@@ -36,5 +36,5 @@ def test_redis_syncs_a_replica_where_it_can(
     assert ("in memory" not in redis.promises.durable) is synced
 
 
-def test_a_program_that_is_not_here_has_no_version() -> None:
+def test_version_of_missing_program_is_empty() -> None:
     assert version_of("no-such-program") == ""

@@ -1,4 +1,4 @@
-"""What the suite writes, and what it says to wrong arguments."""
+"""Tests of the benchmark report and of command-line errors."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from benchmarks import gap, goals, report
+from benchmarks import gap, ratios, report
 from benchmarks.__main__ import main, read_options
 from benchmarks.gap import Kill
 from benchmarks.parts import PARTS
@@ -21,8 +21,8 @@ def figures(value: float) -> dict[str, float]:
     return {"median": value, "min": value, "max": value}
 
 
-def found() -> dict[str, Any]:
-    """As `benchmarks gap` would have it, and a curve."""
+def sample_results() -> dict[str, Any]:
+    """Return sample results for the gap benchmark and one curve."""
     names = ("per_s", "p50_ms", "p99_ms", "servers_us")
     kills = [Kill(gap_ms, 20, [100, 0, 100]) for gap_ms in (150, 900, 160)]
     return {
@@ -38,12 +38,12 @@ def found() -> dict[str, Any]:
         "failed": {"lines": "server-1 ended with status 1"},
         "write_gap_ms": {
             "kills": 3,
-            "peers": {"distinv": gap.tell(kills)},
+            "peers": {"distinv": gap.summarize(kills)},
             "absent": {"etcd": "not installed"},
         },
         "loss": {
-            "what": "datagrams lost, percent",
-            "rate": "updates per s",
+            "what": "packet loss (%)",
+            "rate": "updates/s",
             "rounds": 1,
             "rows": [
                 {"point": point, "by_round": {"per_s": by_round}}
@@ -54,40 +54,38 @@ def found() -> dict[str, Any]:
     }
 
 
-def test_goals_are_judged_where_something_was_measured() -> None:
-    judged = {goal.what: goal.reached(value) for goal, value in goals.judged(found())}
-    assert judged == {
-        "write gap after the leader is killed, median": True,
-        "write gap after the leader is killed, p99": False,
-        "updates with a tenth of all datagrams lost, against none": False,
+def test_ratios_cover_only_measured_parts() -> None:
+    assert dict(ratios.measured(sample_results())) == {
+        "Throughput: 10 % packet loss / no loss": {"median": 0.4, "min": 0.4, "max": 0.9}
     }
 
 
-def test_the_report_is_a_page_and_its_figures(tmp_path: Path) -> None:
-    said = report.write(found(), tmp_path / "new" / "folder")
+def test_report_writes_markdown_and_json(tmp_path: Path) -> None:
+    said = report.write(sample_results(), tmp_path / "new" / "folder")
     folder = tmp_path / "new" / "folder"
     assert str(folder) in said
-    assert json.loads((folder / "report.json").read_text()) == found()
+    assert json.loads((folder / "report.json").read_text()) == sample_results()
     page = (folder / "report.md").read_text()
-    assert "| at most 200 ms | 160 (150-900) | reached |" in page
-    assert "without etcd: not installed" in page
-    assert "## loss" in page
+    assert "| Throughput: 10 % packet loss / no loss | 0.40 (0.40-0.90) |" in page
+    assert "160 (150-900)" in page
+    assert "skipped etcd: not installed" in page
+    assert "## Packet loss (`loss`)" in page
     assert "lines FAILED: server-1 ended with status 1" in page
 
 
-def test_without_matplotlib_it_says_how_to_get_plots(
+def test_report_without_matplotlib_says_how_to_install_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
-    assert "pip install -e '.[benchmarks]'" in report.write(found(), tmp_path)
+    assert "pip install -e '.[benchmarks]'" in report.write(sample_results(), tmp_path)
     assert not list(tmp_path.glob("*.svg"))
 
 
-def test_plots_are_drawn_again_from_a_report(
+def test_plot_option_redraws_identical_plots(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pytest.importorskip("matplotlib")
-    report.write(found(), tmp_path)
+    report.write(sample_results(), tmp_path)
     drawn = {path.name: path.read_bytes() for path in tmp_path.glob("*.svg")}
     assert drawn.keys() == {"gap.svg", "loss.svg"}
     assert "![gap](gap.svg)" in (tmp_path / "report.md").read_text()
@@ -96,7 +94,7 @@ def test_plots_are_drawn_again_from_a_report(
     assert {path.name: path.read_bytes() for path in tmp_path.glob("*.svg")} == drawn
 
 
-def test_a_part_that_fails_does_not_end_the_others(
+def test_failing_part_does_not_stop_other_parts(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     class Part:
@@ -123,19 +121,19 @@ def test_a_part_that_fails_does_not_end_the_others(
     assert "second measured" in shown
 
 
-def test_steps_count_the_answers_of_a_span() -> None:
+def test_gap_timeline_buckets_responses() -> None:
     assert gap.steps([0.99, 1.0, 1.01, 1.12, 1.155], 1.0, 1.16) == [40, 0, 20]
 
 
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["speed"], "there is no part 'speed'; choose from: orders"),
-        (["compare", "--peers", "mongodb"], "there is no peer 'mongodb'; choose from: distinv"),
-        (["gap", "--backend", "trio"], "the peers' clients run on asyncio only"),
+        (["speed"], "unknown part 'speed'; choose from: orders"),
+        (["compare", "--peers", "mongodb"], "unknown peer 'mongodb'; choose from: distinv"),
+        (["gap", "--backend", "trio"], "the peers' clients require asyncio"),
     ],
 )
-def test_wrong_arguments(
+def test_invalid_arguments_exit_with_usage_error(
     arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as ended:

@@ -1,4 +1,4 @@
-"""The page about the benchmarks says of every peer what the suite says and sets."""
+"""Tests that the benchmarks page matches the suite's peer descriptions and settings."""
 
 from __future__ import annotations
 
@@ -10,19 +10,24 @@ from benchmarks.peers.postgresql import SETTINGS
 from benchmarks.peers.redis_aof import RedisAof
 
 
-def test_every_peer_stands_there_with_its_promises(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(RedisAof, "version", lambda peer: "7.0.15")  # the page tells of newer ones
+def test_benchmarks_page_lists_every_peer_with_its_guarantees(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # The page covers newer versions in prose.
+    monkeypatch.setattr(RedisAof, "version", lambda peer: "7.0.15")
     heading = ("peer", "what runs", "durable when answered", "linearizable", "exactly once")
-    told = [tuple(row.values()) for row in table(DOCS / "benchmarks.md", heading)]
-    assert told == [
-        (f"`{name}`", peer.title, said.durable, said.linearizable, said.once)
+    documented = [tuple(row.values()) for row in table(DOCS / "benchmarks.md", heading)]
+    assert documented == [
+        (f"`{name}`", peer.title, promises.durable, promises.linearizable, promises.once)
         for name, peer in (STOCK_SYSTEMS | PEERS).items()
-        for said in [peer.promises]
+        for promises in [peer.promises]
     ]
 
 
-def test_every_setting_of_postgresql_stands_there_with_its_reason() -> None:
-    told = [
+def test_benchmarks_page_lists_every_postgresql_setting() -> None:
+    documented = [
         tuple(row.values()) for row in table(DOCS / "benchmarks.md", ("setting", "value", "why"))
     ]
-    assert told == [(f"`{name}`", f"`{value}`", why) for name, (value, why) in SETTINGS.items()]
+    assert documented == [
+        (f"`{name}`", f"`{value}`", why) for name, (value, why) in SETTINGS.items()
+    ]

@@ -1,4 +1,4 @@
-"""The benchmark runs, small, and tells what it should."""
+"""Small runs of the benchmarks, which check the structure of their results."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ Run = Callable[..., dict[str, Any]]
 
 @pytest.fixture(autouse=True)
 def short_waits(quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
-    """No figure is judged, so nothing needs to warm up or calm down."""
+    """Shorten warm-ups and pauses, since these tests do not check performance."""
     monkeypatch.setattr(rates, "ServerProcesses", partial(ServerProcesses, program=quick_program))
     monkeypatch.setattr(load, "run_round", partial(load.run_round, warm_up_s=0.05))
-    monkeypatch.chdir(ROOT)  # where servers find benchmarks.short_log
+    monkeypatch.chdir(ROOT)  # The servers must be able to import benchmarks.short_log.
     for module, pause in (
         (gap, "QUIET_S"),
         (load, "WARM_UP_S"),
@@ -40,7 +40,7 @@ def run(run_main: Run) -> Run:
     return partial(run_main, benchmarks, "--rounds", 1)
 
 
-def test_rates_and_memory_have_their_figures(run: Run) -> None:
+def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
     found = run(
         *("updates", "reads", "memory", "--seconds", "0.1", "--callers", "4", "--levels", "1000"),
         *("--servers", "1"),
@@ -48,19 +48,19 @@ def test_rates_and_memory_have_their_figures(run: Run) -> None:
     assert found["machine"]["cores"] == os.cpu_count()
     rows = {(row["what"], row["callers"]): row for row in found["rates"]}
     assert rows.keys() == {("updates", 4), ("linearizable reads", 64)}
-    for row in rows.values():  # on a machine with other work nothing may end in so short a time
+    for row in rows.values():  # On a busy machine, no call may complete in such a short round.
         assert (row["per_s"]["median"] > 0) == (row["p50_ms"]["median"] > 0)
     assert found["memory_mb"]["full"]["min"] > 0
 
 
-def test_leaders_are_killed_and_come_back(run: Run) -> None:
+def test_gap_benchmark_measures_leader_kill(run: Run) -> None:
     gaps = run("gap", "--kills", "1", "--peers", "distinv")["write_gap_ms"]["peers"]["distinv"]
     assert gaps["killed"]["median"] > 0
     assert 0 in gaps["usual"]["per_s"]
 
 
-def test_a_curve_has_its_points() -> None:
-    """The exit status would depend on the machine: it is 1 if a round has no response."""
+def test_curve_reports_every_point() -> None:
+    """Call `measure` directly, because `main` fails if a slow machine yields an empty round."""
     options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.1"])
     found = anyio.run(benchmarks.measure, options)
     assert found["failed"] == {}
@@ -71,20 +71,20 @@ def test_a_curve_has_its_points() -> None:
 
 
 @pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.sweep)])
-def test_every_order_of_birth_gives_one_cluster(run: Run, runs: int) -> None:
+def test_every_start_order_bootstraps_one_cluster(run: Run, runs: int) -> None:
     found = run("births", "--runs", runs, "--side-by-side", runs)["births"]
     assert (found["runs"], found["good"], found["problems"]) == (runs, runs, [])
     assert found["born_s"].keys() == set(["within 50 ms", "500 ms apart", "one late"][:runs])
 
 
-def test_who_was_away_for_long_comes_back_by_snapshot(run: Run) -> None:
+def test_lagging_server_catches_up_from_snapshot(run: Run) -> None:
     found = run("come-back", "--commands", "400", "--keep", "5")["come_back"]
     assert found["by_snapshot"]
     assert found["seq_after"] - found["seq_before"] == 400
     assert len(found["digests"]) == len(found["state_digests"]) == 1
 
 
-def test_a_blank_server_becomes_a_voter_while_others_write(run: Run) -> None:
+def test_new_server_becomes_voter_under_write_load(run: Run) -> None:
     few = ("--levels", "3000", "--keep", "2", "--seconds", "0.1")
     found = run("million", *few)["million"]
     assert found["installed_s"] <= found["voter_s"]
@@ -93,7 +93,7 @@ def test_a_blank_server_becomes_a_voter_while_others_write(run: Run) -> None:
     assert len(found["digests"]) == 1
 
 
-def test_a_rolling_restart_fails_nobody(run: Run) -> None:
+def test_rolling_restart_fails_no_calls(run: Run) -> None:
     found = run("rolling", "--callers", "8", "--transfers", "1")["rolling"]
     assert (found["failed_count"], found["rounds"], found["transfers"]) == (0, 1, 1)
     assert found["answered"] > 0
@@ -104,7 +104,7 @@ def test_a_rolling_restart_fails_nobody(run: Run) -> None:
 def test_all_event_streams_get_every_sale(
     run: Run, streams: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The benchmark fails if one of them does not."""
+    """The benchmark itself fails if any stream misses a sale."""
     monkeypatch.setattr(web, "STREAMS", streams)
     found = run("web", "--quick", "--seconds", "0.1", "--servers", "1")
     assert f"% of a core, {streams:,} streams: distinv web" in found["web"]
