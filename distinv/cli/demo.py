@@ -58,7 +58,7 @@ _DOWNTIME_S = 15
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "demo",
-        help="sell orders on a local cluster and kill its leader",
+        help="place orders on a local cluster and kill its leader",
         description="Start real servers on this machine, sell orders from concurrent callers, "
         "kill the leader halfway through, and check that nothing was lost or sold "
         "twice.",

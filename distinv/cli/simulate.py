@@ -48,7 +48,7 @@ def add_to(commands: Commands) -> None:
         action="store_true",
         help="inject a known bug into the core, which some seed must detect",
     )
-    bug.add_argument("--plant", metavar="BUG", help="inject the named bug")
+    bug.add_argument("--inject-bug", "--plant", metavar="BUG", help="inject the named bug")
     many = parser.add_argument_group("multiple seeds")
     many.add_argument(
         "--jobs", metavar="J", type=count, help="number of processes (default: one per core)"
@@ -92,13 +92,13 @@ def run(options: argparse.Namespace) -> int:
 
     if options.schedule == "list":
         return _list_schedules()
-    plant = CANARY if options.canary else options.plant
+    injected_bug = CANARY if options.canary else options.inject_bug
     if options.seed is None:
         if options.trace or options.shrink or options.diagram or options.faults is not None:
             raise ConfigError(
                 "--trace, --shrink, --diagram and --faults require a single seed (--seed N)"
             )
-        return _run_many(options, plant)
+        return _run_many(options, injected_bug)
     if options.record or options.first:
         raise ConfigError("--record and --first require multiple seeds (--seeds A:B)")
     if options.window and not options.diagram:
@@ -108,7 +108,7 @@ def run(options: argparse.Namespace) -> int:
 
     return trace.run_seed(
         options.seed,
-        plant=plant,
+        injected_bug=injected_bug,
         schedule=options.schedule,
         settings=options.set,
         faults=options.faults,
@@ -120,7 +120,7 @@ def run(options: argparse.Namespace) -> int:
     )
 
 
-def _run_many(options: argparse.Namespace, plant: str | None) -> int:
+def _run_many(options: argparse.Namespace, injected_bug: str | None) -> int:
     from distinv.testing.simulator import campaign
     from distinv.testing.simulator.schedules import SCHEDULES
 
@@ -138,7 +138,7 @@ def _run_many(options: argparse.Namespace, plant: str | None) -> int:
         failed |= campaign.run(
             seeds=seeds,
             jobs=options.jobs,
-            plant=plant,
+            injected_bug=injected_bug,
             schedule=schedule,
             settings=options.set,
             record=options.record,

@@ -106,6 +106,7 @@ def add_to(commands: Commands) -> None:
         help="keep the log on three local nodes of this service, and inject faults into them too",
     )
     parser.add_argument(
+        "--inject-bug",
         "--plant",
         metavar="BUG",
         default="",
@@ -201,7 +202,7 @@ def _settings(options: argparse.Namespace) -> Settings:
         kinds=tuple([kind for kind in Kind if kind in faults]),
         log=options.log or "",
         log_kinds=tuple([kind for kind in LogKind if kind in faults]),
-        plant=options.plant,
+        injected_bug=options.inject_bug,
         history=options.history,
     )
     return settings if options.seed is None else evolve(settings, seed=options.seed)

@@ -218,7 +218,7 @@ def options_table(name: str) -> str:
 # --- the simulator ----------------------------------------------------------------------------
 
 
-def planted_table() -> str:
+def injected_bugs_table() -> str:
     """Return a Markdown table of the bugs that can be injected."""
     rows = ["| name | effect | detected by |", "|---|---|---|"]
     for name, bug in INJECTED_BUGS.items():
@@ -275,7 +275,7 @@ def setup(app: Any) -> dict[str, bool]:
 
     directive("settings", 1, lambda content, name: settings_table(name, reasons_of(content)))
     directive("command-options", 1, lambda _, name: options_table(name))
-    directive("planted-bugs", 0, lambda _: planted_table())
+    directive("planted-bugs", 0, lambda _: injected_bugs_table())
     directive("schedules", 0, lambda _: schedules_table())
     app.connect("autodoc-process-docstring", _leave_out_generated)
     return {"parallel_read_safe": True}

@@ -76,7 +76,7 @@ def planted(command: Command) -> tuple[argparse.Namespace, str]:
     if command.is_fuzzing or command.words[1] != "simulate":
         return argparse.Namespace(), ""
     options = command.parse()
-    bug = CANARY if options.canary else options.plant or ""
+    bug = CANARY if options.canary else options.inject_bug or ""
     return options, bug if options.seed is not None else ""
 
 

@@ -187,10 +187,10 @@ def test_failing_schedule_prints_the_replay_command(capsys: pytest.CaptureFixtur
     seed = first_failing(bug, name, "safety")
     assert seed is not None
     seeds = range(seed, seed + 1)
-    assert campaign.run(seeds=seeds, jobs=1, plant=bug, schedule=name, settings=LIGHT) == 1
+    assert campaign.run(seeds=seeds, jobs=1, injected_bug=bug, schedule=name, settings=LIGHT) == 1
     printed = capsys.readouterr().out
-    assert f"distinv simulate --seed {seed} --trace --schedule {name} --plant {bug}" in printed
-    assert trace.run_seed(seed, plant=bug, schedule=name, settings=LIGHT) == 1
+    assert f"distinv simulate --seed {seed} --trace --schedule {name} --inject-bug {bug}" in printed
+    assert trace.run_seed(seed, injected_bug=bug, schedule=name, settings=LIGHT) == 1
 
 
 def test_failing_schedule_can_be_shrunk(
@@ -202,9 +202,9 @@ def test_failing_schedule_can_be_shrunk(
 
     monkeypatch.setitem(SCHEDULES, "fails", schedule_of(fails))
     seed = next(seed for seed in range(40) if SCHEDULES["fails"].draw(seed).clients > 1)
-    assert trace.run_seed(seed, plant=CANARY, schedule="fails", shrink=True) == 1
+    assert trace.run_seed(seed, injected_bug=CANARY, schedule="fails", shrink=True) == 1
     again = capsys.readouterr().out.splitlines()[-1]
-    assert f"--schedule fails --plant {CANARY} --set clients=1 " in again
+    assert f"--schedule fails --inject-bug {CANARY} --set clients=1 " in again
 
 
 def test_record_file_of_another_schedule_is_rejected(tmp_path: Path) -> None:

@@ -354,12 +354,12 @@ def test_failing_seed_prints_the_replay_command(
 ) -> None:
     draw(SPLIT)
     seeds = range(campaign.CHUNK - 2, 5 * campaign.CHUNK)
-    assert campaign.run(seeds=seeds, jobs=1, plant=CANARY, first_failure=True) == 1
+    assert campaign.run(seeds=seeds, jobs=1, injected_bug=CANARY, first_failure=True) == 1
     printed = capsys.readouterr().out
     assert f"{len(seeds)} schedules" not in printed, "the campaign should stop early"
     failing = next(line for line in printed.splitlines() if " fails: " in line).split()[1]
-    assert f"distinv simulate --seed {failing} --trace --plant {CANARY}" in printed
-    assert trace.run_seed(int(failing), plant=CANARY) == 1
+    assert f"distinv simulate --seed {failing} --trace --inject-bug {CANARY}" in printed
+    assert trace.run_seed(int(failing), injected_bug=CANARY) == 1
 
 
 def test_default_seed_range_is_derived_from_the_time(
@@ -391,7 +391,7 @@ def test_campaign_resumes_from_its_record_file(
 def test_mismatched_or_invalid_record_file_is_rejected(record: Path) -> None:
     campaign.run(seeds=range(1), jobs=1, record=record)
     with pytest.raises(ConfigError, match="different code version, injected bug"):
-        campaign.run(seeds=range(1), jobs=1, record=record, plant=CANARY)
+        campaign.run(seeds=range(1), jobs=1, record=record, injected_bug=CANARY)
     record.write_text("nonsense\n")
     with pytest.raises(ConfigError, match="not a campaign record"):
         campaign.run(seeds=range(1), jobs=1, record=record)
@@ -469,17 +469,17 @@ def test_interrupted_shrink_prints_the_smallest_run_so_far(
         raise KeyboardInterrupt
 
     monkeypatch.setattr(Shrinker, "shrink", interrupted)
-    assert trace.run_seed(seed, plant=CANARY, shrink=True) == 1
+    assert trace.run_seed(seed, injected_bug=CANARY, shrink=True) == 1
     printed = capsys.readouterr()
     assert "run 1: " in printed.err
     assert "the smallest so far" in printed.err
     again = printed.out.splitlines()[-1]
     assert again.startswith(
-        f"  reproduce with: distinv simulate --seed {seed} --trace --plant {CANARY}"
+        f"  reproduce with: distinv simulate --seed {seed} --trace --inject-bug {CANARY}"
     )
     assert len(again.split("--")) > 4, "the plan should have been shrunk"
 
 
 def test_unknown_bug_error_lists_the_choices() -> None:
     with pytest.raises(ConfigError, match="minority-decides, commit-before-sync"):
-        campaign.run(seeds=range(1), plant="nope")
+        campaign.run(seeds=range(1), injected_bug="nope")

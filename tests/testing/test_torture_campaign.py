@@ -184,7 +184,7 @@ def test_interrupted_campaign_reports_no_verdict_or_write_gap() -> None:
 
 
 def test_unknown_torture_bug_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
-    status, printed = torture(capsys, "--plant", "gremlins")
+    status, printed = torture(capsys, "--inject-bug", "gremlins")
     assert (status, printed["error"]["code"]) == (2, "config")
 
 
@@ -385,7 +385,7 @@ def test_torture_detects_an_injected_bug(
     """With the injected bug, a command that a client retries takes effect twice."""
     for seed in range(2, 8):  # On a busy machine, few commands are in flight when a leader dies.
         status, report = torture(
-            *(capsys, "--plant", "retry-applied-twice", "--duration", "1", "--servers", "3"),
+            *(capsys, "--inject-bug", "retry-applied-twice", "--duration", "1", "--servers", "3"),
             *("--faults", "leader_kill", "--leader-kills", "6", "--seed", str(seed)),
         )
         if status:

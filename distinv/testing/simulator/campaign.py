@@ -74,7 +74,7 @@ class _Header(msgspec.Struct, frozen=True):
     """The header line of a record file."""
 
     version: str
-    plant: str | None
+    injected_bug: str | None
     schedule: str | None
     settings: tuple[str, ...] = ()
 
@@ -163,17 +163,19 @@ def code_version() -> str:
     return digest.hexdigest()
 
 
-def replay_command(seed: int, plant: str | None, *options: str, schedule: str | None = None) -> str:
+def replay_command(
+    seed: int, injected_bug: str | None, *options: str, schedule: str | None = None
+) -> str:
     """Return the command line that reruns a seed and prints its trace."""
     schedule_option = () if schedule is None else (f"--schedule {schedule}",)
-    bug_option = () if plant is None else (f"--plant {plant}",)
+    bug_option = () if injected_bug is None else (f"--inject-bug {injected_bug}",)
     return " ".join(
         (f"distinv simulate --seed {seed} --trace", *schedule_option, *bug_option, *options)
     )
 
 
 def _run_chunk(
-    seeds: range, plant: str | None, schedule: str | None, settings: tuple[str, ...]
+    seeds: range, injected_bug: str | None, schedule: str | None, settings: tuple[str, ...]
 ) -> ChunkResult:
     started = time.perf_counter()
     events = commands = reads = leaderships = 0
@@ -181,7 +183,7 @@ def _run_chunk(
     began: Counter[str] = Counter()
     drawn = 0
     digest = hashlib.blake2b(digest_size=8)
-    with INJECTED_BUGS[plant]() if plant else nullcontext():
+    with INJECTED_BUGS[injected_bug]() if injected_bug else nullcontext():
         for seed in seeds:
             scripted = SCHEDULES[schedule] if schedule else None
             plan = (scripted.draw(seed) if scripted else draw_plan(seed)).changed(settings)
@@ -195,7 +197,7 @@ def _run_chunk(
             began.update(type(outcome.plan.faults[each]).__name__ for each in outcome.struck)
             if outcome.failure:
                 changes = [f"--set {setting}" for setting in settings]
-                again = replay_command(seed, plant, *changes, schedule=schedule)
+                again = replay_command(seed, injected_bug, *changes, schedule=schedule)
                 failed.append(Failed(seed, outcome.failure, again))
     seconds = time.perf_counter() - started
     return ChunkResult(
@@ -237,7 +239,7 @@ def run(
     *,
     seeds: range,
     jobs: int | None = None,
-    plant: str | None = None,
+    injected_bug: str | None = None,
     schedule: str | None = None,
     settings: Sequence[str] = (),
     record: Path | None = None,
@@ -246,19 +248,19 @@ def run(
 ) -> int:
     """Run the seeds, print the results, and return the exit status (1 if any seed fails).
 
-    `plant` names a bug from `injected_bugs.INJECTED_BUGS` to inject. `schedule` names an entry of
-    `schedules.SCHEDULES` that replaces the random faults. `settings`, such as "multicast=group",
-    are applied to every plan. Results are saved to the file `record`, and seeds that it already
-    contains are counted but not rerun. `first_failure` stops after the first chunk that contains a
-    failure.
+    `injected_bug` names a bug from `injected_bugs.INJECTED_BUGS` to inject. `schedule` names an
+    entry of `schedules.SCHEDULES` that replaces the random faults. `settings`, such as
+    "multicast=group", are applied to every plan. Results are saved to the file `record`, and seeds
+    that it already contains are counted but not rerun. `first_failure` stops after the first chunk
+    that contains a failure.
 
     Raises ConfigError for an unknown bug, schedule or setting, or for a mismatched record file.
     """
-    check_plant(plant)
+    check_bug_name(injected_bug)
     check_schedule(schedule)
     draw_plan(0).changed(settings)
     changes = tuple(settings)
-    record_file = Record(record, _Header(code_version(), plant, schedule, changes))
+    record_file = Record(record, _Header(code_version(), injected_bug, schedule, changes))
     kept, todo = [], []
     for chunk in _chunks(seeds):
         if (done := record_file.done.get(chunk[0])) is not None and done.last == chunk[-1]:
@@ -267,7 +269,7 @@ def run(
             todo.append(chunk)
     started = time.perf_counter()
     results: list[ChunkResult] = []
-    run_chunk = partial(_run_chunk, plant=plant, schedule=schedule, settings=changes)
+    run_chunk = partial(_run_chunk, injected_bug=injected_bug, schedule=schedule, settings=changes)
     for done in _results(run_chunk, todo, jobs or os.cpu_count() or 1):
         record_file.add(done)
         results.append(done)
@@ -278,9 +280,9 @@ def run(
     return _report(seeds, kept, results, time.perf_counter() - started, json)
 
 
-def check_plant(plant: str | None) -> None:
-    if plant is not None and plant not in INJECTED_BUGS:
-        raise ConfigError(f"unknown bug {plant!r}; choose from {', '.join(INJECTED_BUGS)}")
+def check_bug_name(injected_bug: str | None) -> None:
+    if injected_bug is not None and injected_bug not in INJECTED_BUGS:
+        raise ConfigError(f"unknown bug {injected_bug!r}; choose from {', '.join(INJECTED_BUGS)}")
 
 
 def check_schedule(schedule: str | None) -> None:

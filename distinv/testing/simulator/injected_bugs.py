@@ -1,7 +1,8 @@
 """Bugs that can be injected to prove that the simulator detects them.
 
 Each bug patches a function of the core, the store or the server for the duration of a run. Only the
-test tools can enable them (`distinv simulate --plant NAME`); production code has no such switch.
+test tools can enable them (`distinv simulate --inject-bug NAME`); production code has no such
+switch.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from distinv.errors import ConfigError
-from distinv.testing.simulator.campaign import check_plant, check_schedule, replay_command
+from distinv.testing.simulator.campaign import check_bug_name, check_schedule, replay_command
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
 from distinv.testing.simulator.pictures.recording import Recording
@@ -23,7 +23,7 @@ from distinv.testing.simulator.simulation import Outcome, simulate
 def run_seed(
     seed: int,
     *,
-    plant: str | None = None,
+    injected_bug: str | None = None,
     schedule: str | None = None,
     settings: Sequence[str] = (),
     faults: Iterable[int] | None = None,
@@ -42,7 +42,7 @@ def run_seed(
 
     Raises ConfigError for an unknown bug, schedule or setting, or if the diagram cannot be drawn.
     """
-    check_plant(plant)
+    check_bug_name(injected_bug)
     check_schedule(schedule)
     scripted = SCHEDULES[schedule] if schedule else None
     whole = scripted.draw(seed) if scripted else draw_plan(seed)
@@ -53,7 +53,7 @@ def run_seed(
     recording = None if diagram is None else Recording()
 
     def run(plan: Plan, trace: bool = False, recording: Recording | None = None) -> Outcome:
-        with INJECTED_BUGS[plant]() if plant else nullcontext():
+        with INJECTED_BUGS[injected_bug]() if injected_bug else nullcontext():
             return simulate(seed, plan=plan, trace=trace, schedule=scripted, recording=recording)
 
     outcome = run(plan, trace and not shrink, None if shrink else recording)
@@ -71,7 +71,7 @@ def run_seed(
                 file=sys.stderr,
             )
         outcome = run(smallest.plan, trace=True, recording=recording)
-    again = replay_command(seed, plant, *outcome.plan.options_from(whole), schedule=schedule)
+    again = replay_command(seed, injected_bug, *outcome.plan.options_from(whole), schedule=schedule)
     picture = None
     if diagram is not None and recording is not None:
         picture = draw(recording, _title(outcome, schedule), window, failed=bool(outcome.failure))

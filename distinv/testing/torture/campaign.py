@@ -78,7 +78,7 @@ class Settings:
     namespaces: bool = False
     kinds: tuple[Kind, ...] = plan.ALL
     seed: int = field(factory=lambda: SystemRandom().randrange(1_000_000))
-    plant: str = ""
+    injected_bug: str = ""
     """Name of a bug from `simulator.injected_bugs` to inject. The campaign should then fail."""
     history: Path | None = None
     """Output file for the history. Without it, the history is kept only on failure."""
@@ -195,7 +195,7 @@ class _Campaign:
             seed=settings.seed,
             steered=not settings.namespaces,
             places=namespaces.places if namespaces else None,
-            program=program_with(settings.plant, twice=LogKind.TWICE in self._log_kinds),
+            program=program_with(settings.injected_bug, twice=LogKind.TWICE in self._log_kinds),
         )
         self._network: NetworkFaults = namespaces or TransportFaults(
             self._servers, self._client_cuts

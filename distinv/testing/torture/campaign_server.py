@@ -1,4 +1,4 @@
-"""The server program for campaigns: `python -m … [--twice] [--plant BUG] serve …`.
+"""The server program for campaigns: `python -m … [--twice] [--inject-bug BUG] serve …`.
 
 It runs distinv with an accelerated configuration. Voters change within seconds, and the log is so
 short that a server needs a snapshot after a brief absence. An injected bug proves that a campaign
@@ -20,7 +20,7 @@ from distinv.errors import ConfigError
 from distinv.sharedlog.worker import LogWorker
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 
-_PLANT = "--plant"
+_INJECT_BUG = "--inject-bug"
 _TWICE = "--twice"
 
 
@@ -44,7 +44,7 @@ def program_with(bug: str = "", *, twice: bool = False) -> Sequence[str]:
     """
     if bug and bug not in INJECTED_BUGS:
         raise ConfigError(f"unknown bug {bug!r}; choose from {', '.join(INJECTED_BUGS)}")
-    switches = (*((_TWICE,) if twice else ()), *((_PLANT, bug) if bug else ()))
+    switches = (*((_TWICE,) if twice else ()), *((_INJECT_BUG, bug) if bug else ()))
     return ("-m", "distinv.testing.torture.campaign_server", *switches)
 
 
@@ -69,7 +69,7 @@ def _run(arguments: Sequence[str]) -> int:
     if arguments[0] == _TWICE:
         _repeat_records()
         arguments = arguments[1:]
-    if arguments[0] != _PLANT:
+    if arguments[0] != _INJECT_BUG:
         return main(arguments)
     with INJECTED_BUGS[arguments[1]]():
         return main(arguments[2:])
