@@ -46,16 +46,16 @@ def test_every_message_stands_in_the_table() -> None:
 
 
 def test_the_header_is_as_long_as_its_table() -> None:
-    rows = table(DOCS / "delivery.md", ("bytes", "field", "meaning"))
-    assert sum(int(row["bytes"]) for row in rows) == frame.HEADER_BYTES
+    rows = table(DOCS / "delivery.md", ("Bytes", "Field", "Meaning"))
+    assert sum(int(row["Bytes"]) for row in rows) == frame.HEADER_BYTES
     assert len(rows) == len(frame.Header._fields) + 2  # magic and version
 
 
 def test_every_chunk_stands_in_the_table() -> None:
-    rows = table(DOCS / "delivery.md", ("type", "chunk", "content"))
+    rows = table(DOCS / "delivery.md", ("Type", "Chunk", "Content"))
     chunks = [chunk.__name__ for chunk in get_args(frame.Chunk)]
-    assert [row["chunk"] for row in rows] == chunks
-    assert [int(row["type"]) for row in rows] == list(range(1, len(chunks) + 1))
+    assert [row["Chunk"] for row in rows] == chunks
+    assert [int(row["Type"]) for row in rows] == list(range(1, len(chunks) + 1))
 
 
 def test_the_reasons_of_a_refusal_are_told() -> None:
