@@ -35,14 +35,14 @@ def code(cell: str) -> str:
 
 
 def test_every_message_stands_in_the_table() -> None:
-    rows = table(DOCS / "protocol.md", ("tag", "message", "ordered", "from, to", "says"))
-    told = [(int(row["tag"]), code(row["message"]), row["ordered"] == "yes") for row in rows]
+    rows = table(DOCS / "protocol.md", ("Tag", "Message", "Ordered", "Direction", "Purpose"))
+    told = [(int(row["Tag"]), code(row["Message"]), row["Ordered"] == "yes") for row in rows]
     built = sorted(
         (message.__struct_config__.tag, message.__name__, message in messages.ORDERED)
         for message in get_args(messages.Message)
     )
     assert told == built
-    assert all(row["from, to"] and row["says"] for row in rows)
+    assert all(row["Direction"] and row["Purpose"] for row in rows)
 
 
 def test_the_header_is_as_long_as_its_table() -> None:
