@@ -8,6 +8,7 @@ Every Python block of `docs/` bears a mark, an HTML comment in the line before i
     <!-- test: hook -->       the exact signature of a hook
     <!-- test: election X --> executed; its election X leads clusters in the simulator
     <!-- test: interface -->  the inventory's methods (tests/inventory/test_client_interfaces.py)
+    <!-- test: interface M --> the signatures in module M (test_copied_text.py)
     <!-- test: tutorial -->   executed with all that stands around it (test_tutorial.py)
 """
 

@@ -1,4 +1,4 @@
-"""Tests that the benchmarks page matches the suite's peer descriptions and settings."""
+"""Tests that the benchmarks page and report match the suite's peer descriptions and settings."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from benchmarks.peers.postgresql import SETTINGS
 from benchmarks.peers.redis_aof import RedisAof
 
 
-def test_benchmarks_page_lists_every_peer_with_its_guarantees(
+def test_report_lists_every_peer_with_its_guarantees(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     # The page covers newer versions in prose.
     monkeypatch.setattr(RedisAof, "version", lambda peer: "7.0.15")
-    heading = ("peer", "what runs", "durable when answered", "linearizable", "exactly once")
-    documented = [tuple(row.values()) for row in table(DOCS / "benchmarks.md", heading)]
+    columns = ("Setup", "Durability when acknowledged", "Linearizable", "Exactly once")
+    rows = table(DOCS / "benchmarks/report.md", ("System", "Version", *columns))
+    documented = [tuple(row[column] for column in ("System", *columns)) for row in rows]
     assert documented == [
         (f"`{name}`", peer.title, promises.durable, promises.linearizable, promises.once)
         for name, peer in (STOCK_SYSTEMS | PEERS).items()
@@ -26,7 +27,7 @@ def test_benchmarks_page_lists_every_peer_with_its_guarantees(
 
 def test_benchmarks_page_lists_every_postgresql_setting() -> None:
     documented = [
-        tuple(row.values()) for row in table(DOCS / "benchmarks.md", ("setting", "value", "why"))
+        tuple(row.values()) for row in table(DOCS / "benchmarks.md", ("Setting", "Value", "Reason"))
     ]
     assert documented == [
         (f"`{name}`", f"`{value}`", why) for name, (value, why) in SETTINGS.items()
