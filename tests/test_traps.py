@@ -1,8 +1,8 @@
-"""The known traps of protocols like this one, and what would fail without the answer to each.
+"""Known pitfalls of consensus protocols, each with the tests that guard against it.
 
-Collected from papers, from the source of other systems, and from what their users report. A test is
-named `file::test`, a scene of tests/transcripts `scene.txt`, and a bug that the simulator must
-notice when it is planted `plant name` (docs/verification.md).
+The pitfalls come from papers, from other systems' source code, and from their bug reports. A test
+is written as `file::test`, a transcript as `name.txt`, and an injected bug that the simulator must
+detect as `bug name` (docs/verification.md).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 TESTS = Path(__file__).parent
 
 TRAPS: dict[str, tuple[str, ...]] = {
-    "two nominators out-ballot each other for ever": (
+    "two candidates outbid each other forever": (
         "core/test_pitfalls.py::test_competing_nominees_do_not_outbid_each_other_forever",
         "core/test_campaigns.py::test_voter_does_not_campaign_right_after_promising",
         "duelling-nominators.txt",
@@ -40,13 +40,12 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "core/test_pitfalls.py::test_leader_that_cannot_receive_steps_down",
         "one-way-partition.txt",
     ),
-    "leader alive, disk dead: heartbeats go on, the cluster hangs": (
+    "leader alive, disk dead: heartbeats continue while the cluster hangs": (
         "core/test_pitfalls.py::test_leader_with_a_dead_disk_steps_down",
         "runtime/test_cluster.py::test_leader_with_hanging_disk_steps_down",
         "disk-stalled-leader.txt",
     ),
-    "a candidate promised a high ballot, then was cut off: it refuses the healthy leader for "
-    "ever": (
+    "a candidate promised a high ballot, then was cut off: it rejects the healthy leader forever": (
         "core/test_pitfalls.py::test_leader_prepares_above_a_returning_candidates_promise",
         "core/test_pitfalls.py::test_preparing_above_a_ballot_rejection_is_rate_limited",
         "cut-off-candidate.txt",
@@ -59,16 +58,16 @@ TRAPS: dict[str, tuple[str, ...]] = {
     "a leader that crashed before its own sync leads again in the same ballot": (
         "core/test_invariants.py::test_1_leader_that_crashes_before_its_sync_uses_a_new_ballot",
         "core/test_invariants.py::test_1_restarted_candidate_prepares_above_its_stored_ballot",
-        "plant ballot-forgotten",
+        "bug ballot-forgotten",
         "durable-first.txt",
     ),
-    "stale reads from a server that lags behind a shared log": ("plant read-without-barrier",),
-    "a command gets behind a revocation through another server": ("plant terms-ignored",),
-    "a log service forgets records, and the servers go on": ("plant loss-unnoticed",),
+    "stale reads from a server that lags behind a shared log": ("bug read-without-barrier",),
+    "a command is ordered after its revocation through another server": ("bug terms-ignored",),
+    "a log service forgets records, and the servers do not notice": ("bug loss-unnoticed",),
     "stale reads from a deposed leader": (
         "core/test_reads.py::test_deposed_leader_serves_no_read",
         "core/test_reads.py::test_no_read_is_served_before_the_leaders_no_op_commits",
-        "plant read-unconfirmed",
+        "bug read-unconfirmed",
         "read-index-across-leaders.txt",
         "isolated-leader-late-write.txt",
     ),
@@ -82,16 +81,16 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "core/test_invariants.py::test_8_matching_entries_are_not_truncated",
         "core/test_replication.py::test_acks_for_another_ballot_do_not_count",
         "core/test_durability.py::test_late_sync_does_not_cover_entries_replaced_by_truncation",
-        "plant truncate-matching",
+        "bug truncate-matching",
         "matching-entries.txt",
     ),
     "epoch recorded before the log is durable": (
         "core/test_pitfalls.py::test_promise_and_entries_become_durable_together",
         "core/test_invariants.py::test_2_append_above_the_promise_raises_it_in_the_same_write",
-        "plant commit-before-sync",
+        "bug commit-before-sync",
         "durable-first.txt",
     ),
-    "fsync fails and the program goes on": (
+    "fsync fails and the program continues": (
         "storage/test_journal_faults.py::test_failed_commit_is_never_retried",
         "runtime/test_cluster.py::test_failing_disk_stops_only_its_own_server",
     ),
@@ -105,32 +104,32 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "server/test_identity_check.py::test_running_duplicates_are_detected_when_partition_heals",
         "server/test_duplicate_identity.py::test_duplicates_never_both_keep_running",
         "runtime/test_copied_directory.py::test_copy_of_a_running_server_does_not_start",
-        "plant twin-believed-alone",
+        "bug twin-believed-alone",
     ),
     "a server returns with an empty disk under its old id": (
         "core/test_pitfalls_voters.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
         "runtime/test_cluster_pitfalls.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
         "core/test_bootstrap.py::test_server_is_not_identified_until_its_id_is_durable",
     ),
-    "answers remembered on the leader only, at receipt, outside snapshots, or expired by a local "
+    "results recorded on the leader only, at receipt, outside snapshots, or expired by a local "
     "clock": (
         "server/test_client_handler.py::test_any_server_replies_to_an_applied_command",
         "inventory/test_session_commands.py::"
         "test_duplicate_command_only_returns_the_recorded_result",
         "inventory/test_session_commands.py::test_sessions_expire_on_entries_without_commands",
         "server/test_client_handler.py::test_only_the_log_declares_a_session_expired",
-        "plant expired-by-own-clock",
-        "plant retry-applied-twice",
+        "bug expired-by-own-clock",
+        "bug retry-applied-twice",
         "retry-across-leaders.txt",
     ),
     "the retried command is still in the old leader's log": (
         "client/test_client_rerouting.py::test_command_applied_by_old_leader_is_not_applied_again",
         "retry-across-leaders.txt",
     ),
-    "a command that was passed on is called refused, and takes effect later": (
+    "a forwarded command is reported as not applied, and takes effect later": (
         "server/test_client_handler.py::test_new_leader_does_not_reject_an_attempt_it_forwarded",
         "server/test_client_handler.py::test_follower_relays_the_leaders_rejection",
-        "plant passed-on-and-denied",
+        "bug passed-on-and-denied",
     ),
     'the retry limit hits and the caller is told "failed"': (
         "client/test_client_outcome.py::test_unanswered_attempts_are_limited",
@@ -151,27 +150,27 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "core/test_reconfiguration.py::test_voter_swap_racing_a_leader_change_converges",
         "core/test_reconfiguration.py::test_sole_voter_crashes_before_its_voter_change_is_durable",
         "core/test_reconfiguration.py::test_at_most_one_voter_change_is_uncommitted_at_a_time",
-        "plant old-set-forgotten",
+        "bug old-set-forgotten",
         "swap-across-leaders.txt",
     ),
-    "who leaves is needed by those who do not know that it has left": (
+    "servers that missed a departure still need the departed server": (
         "core/test_reconfiguration.py::test_shrunk_cluster_survives_losing_removed_servers_and_leader",
         "core/test_reconfiguration.py::test_failover_succeeds_with_a_voter_unaware_of_its_promotion",
-        "plant dismissed-too-early",
-        "plant learner-promises-nothing",
+        "bug dismissed-too-early",
+        "bug learner-promises-nothing",
     ),
     "one wrong clock makes everything expire": (
         "core/test_clocks.py::test_majority_of_differing_clocks_outvotes_the_local_clock",
         "core/test_clocks.py::test_silent_voter_is_no_reason_to_trust_the_local_clock",
         "core/test_leadership_transfer.py::test_leader_with_an_outvoted_clock_transfers_leadership",
-        "plant clock-believed",
+        "bug clock-believed",
     ),
     "eviction shrinks the cluster away": (
         "core/test_reconfiguration.py::test_eviction_does_not_shrink_the_voter_set_below_three",
         "core/test_reconfiguration.py::test_leader_that_receives_nothing_does_not_change_the_voters",
-        "plant silent-keeps-its-seat",
+        "bug silent-keeps-its-seat",
     ),
-    "the only one who can win waits for those who cannot": (
+    "the only electable candidate waits for candidates that cannot win": (
         "core/test_campaign_order.py::test_servers_whose_promises_are_lost_campaign_at_most_once",
         "core/test_campaign_order.py::test_servers_whose_pulls_fail_campaign_at_most_once",
     ),
@@ -190,7 +189,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "core/test_bootstrap.py::test_clusters_bootstrapped_without_expect_share_no_acceptor",
         "server/test_engine_pitfalls.py::test_same_named_clusters_log_an_error_and_do_not_merge",
     ),
-    "election finished, but the winner is already gone; no leader and nobody electing": (
+    "election finished, but the winner is already gone; no leader and no election": (
         "core/test_pitfalls.py::test_election_restarts_if_the_winner_crashes_after_the_promises",
         "core/test_pitfalls.py::test_watchdog_elects_a_leader_if_the_plugin_stays_silent",
         "bully-crash.txt",
@@ -202,7 +201,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     "a promise too large for a datagram": (
         "core/test_pitfalls_voters.py::test_largest_promise_fits_in_one_datagram",
     ),
-    "clients glued to a server that has no quorum": (
+    "clients stuck on a server that has no quorum": (
         "client/test_client_leader.py::test_leaderless_server_is_left_before_silence_timeout",
         "client/test_client_leader.py::test_leader_without_quorum_raises_no_quorum",
         "server/test_client_handler.py::test_read_without_quorum_fails_with_no_quorum",
@@ -213,15 +212,15 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "wire/test_handshake.py::test_replay_from_previous_boot_does_not_reset_the_link",
         "core/test_invariants.py::test_1_far_higher_term_is_approached_in_steps",
     ),
-    "the slowest receiver stalls everybody": (
+    "the slowest receiver stalls all others": (
         "core/test_replication.py::test_slow_follower_disk_does_not_delay_commits",
         "core/test_replication.py::test_crashed_follower_does_not_delay_commits",
         "multicast/test_group.py::test_straggler_does_not_delay_the_other_receivers",
     ),
-    "all that miss a multicast datagram ask for it at once": (
+    "all receivers that miss a multicast datagram request it at once": (
         "multicast/test_group.py::test_segment_missed_by_all_is_retransmitted_to_the_group",
     ),
-    "a switch forgets who listens to a multicast group": (
+    "a switch forgets the members of a multicast group": (
         "multicast/test_group.py::test_peer_that_loses_multicast_uses_its_link_and_later_rejoins",
         "runtime/test_group_multicast.py::test_network_without_multicast_is_reported",
     ),
@@ -230,12 +229,12 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "multicast/test_group.py::test_missed_segment_is_retransmitted_over_the_link",
         "gap-repair.txt",
     ),
-    "large datagrams ride on IP fragmentation": (
+    "large datagrams rely on IP fragmentation": (
         "transport/test_udp.py::test_payload_limit_is_smaller_off_loopback",
         "wire/test_endpoint.py::test_delivery_works_with_any_valid_datagram_size",
         "wire/test_delivery.py::test_large_message_between_small_ones_arrives_in_order",
     ),
-    "the last message is lost and nobody notices": (
+    "the last message is lost and the loss is not detected": (
         "wire/test_delivery.py::test_lost_last_message_is_retransmitted",
         "multicast/test_group.py::test_loss_of_the_last_segment_is_detected",
         "lost-last-message.txt",
@@ -255,7 +254,7 @@ def _tests_of(path: Path) -> frozenset[str]:
 
 
 @pytest.mark.parametrize("trap", TRAPS)
-def test_what_would_fail_is_there(trap: str) -> None:
+def test_tests_named_for_a_trap_exist(trap: str) -> None:
     for witness in TRAPS[trap]:
         file, _, name = witness.partition("::")
         if name:
@@ -263,12 +262,12 @@ def test_what_would_fail_is_there(trap: str) -> None:
         elif witness.endswith(".txt"):
             assert (TESTS / "transcripts" / witness).is_file(), witness
         else:
-            assert witness.removeprefix("plant ") in INJECTED_BUGS, witness
+            assert witness.removeprefix("bug ") in INJECTED_BUGS, witness
 
 
-def test_every_scene_and_every_planted_bug_is_about_a_trap() -> None:
+def test_every_transcript_and_injected_bug_belongs_to_a_trap() -> None:
     named = {witness for witnesses in TRAPS.values() for witness in witnesses}
-    scenes = {path.name for path in (TESTS / "transcripts").glob("*.txt")}
-    plants = {f"plant {name}" for name in INJECTED_BUGS}
-    assert scenes - named == {"old-ballot-entry.txt"}
-    assert plants - named == {"plant minority-decides", "plant promise-before-sync"}
+    transcripts = {path.name for path in (TESTS / "transcripts").glob("*.txt")}
+    bugs = {f"bug {name}" for name in INJECTED_BUGS}
+    assert transcripts - named == {"old-ballot-entry.txt"}
+    assert bugs - named == {"bug minority-decides", "bug promise-before-sync"}

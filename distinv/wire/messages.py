@@ -444,7 +444,8 @@ class RequestNotAppended(_Message, frozen=True, tag=54):
     copy: Number
     reason: Text
     """One of no_leader, not_leader, no_quorum (too few servers can reach each other), overloaded,
-    gap, invalid_request, session_expired, version_mismatch (not all servers support the command).
+    gap, invalid_request, permission_denied, session_expired, or version_mismatch (not all servers
+    support the command).
     """
     detail: Text
     leader: Number

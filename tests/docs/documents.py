@@ -1,15 +1,15 @@
-"""The documents of the project, and the Python in them.
+"""Helpers that read the manual's pages and their Python blocks.
 
-Every Python block of `docs/` bears a mark, an HTML comment in the line before it:
+An HTML comment on the line before each Python block says how the block is tested:
 
-    <!-- test: run -->        executed, in a directory of its own
-    <!-- test: compile -->    executed too, but it only defines: its functions need a network
-    <!-- test: program -->    typed as a program, beside a running server (test_quickstart.py)
-    <!-- test: hook -->       the exact signature of a hook
-    <!-- test: election X --> executed; its election X leads clusters in the simulator
-    <!-- test: interface -->  the inventory's methods (tests/inventory/test_client_interfaces.py)
+    <!-- test: run -->        executed in a temporary directory
+    <!-- test: compile -->    executed, but its functions need a network and are not called
+    <!-- test: program -->    run as a program next to a server (test_quickstart.py)
+    <!-- test: hook -->       compared with the signature of a hook
+    <!-- test: election X --> executed, and its election X is run in the simulator
+    <!-- test: interface -->  compared with the methods (tests/inventory/test_client_interfaces.py)
     <!-- test: interface M --> the signatures in module M (test_copied_text.py)
-    <!-- test: tutorial -->   executed with all that stands around it (test_tutorial.py)
+    <!-- test: tutorial -->   executed as part of the whole tutorial (test_tutorial.py)
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Block:
 
     path: Path
     line: int
-    """Of its first line of Python."""
+    """Line number of the first line of code."""
     mark: str
     text: str
 
@@ -49,9 +49,10 @@ class Block:
         return f"{self.path.name}:{self.line}"
 
     def execute(self) -> dict[str, Any]:
-        """Run it as a module of its own; what it has defined."""
+        """Run the block as a module, and return its namespace."""
         names: dict[str, Any] = {"__name__": "__document__"}
-        source = "\n" * (self.line - 1) + self.text  # so that tracebacks name the right line
+        # Padding makes tracebacks show the page's line numbers.
+        source = "\n" * (self.line - 1) + self.text
         exec(compile(source, str(self.path), "exec"), names)
         return names
 
@@ -70,22 +71,22 @@ def blocks(path: Path) -> list[Block]:
 
 
 def elect(factory: ElectionFactory) -> list[Outcome]:
-    """How an election does in the first three simulated clusters of three servers or more."""
+    """Run an election plugin in the first three simulated clusters with at least three servers."""
     plans = ((seed, draw_plan(seed)) for seed in count())
     fitting = islice((each for each in plans if each[1].servers >= 3), 3)
     return [simulate(seed, plan=plan, trace=True, election=factory) for seed, plan in fitting]
 
 
 def documented_blocks(mark: str) -> list[Block]:
-    """The blocks in `docs/` whose mark begins with `mark`."""
+    """Return the blocks in `docs/` whose mark starts with `mark`."""
     return [block for page in PAGES for block in blocks(page) if block.mark.startswith(mark)]
 
 
 def table(path: Path, heading: Sequence[str]) -> list[Mapping[str, str]]:
-    """The rows of the table in a document whose head is `heading`. Raises ValueError."""
+    """Return the rows of the table with this heading, or raise ValueError."""
     head = "| " + " | ".join(heading) + " |"
     lines = iter(path.read_text("utf-8").splitlines())
-    if head not in lines:  # consumes them up to the table
+    if head not in lines:  # This consumes the lines up to the table.
         raise ValueError(f"{path.name} has no table {head}")
     rows = []
     for line in list(lines)[1:]:
@@ -97,7 +98,7 @@ def table(path: Path, heading: Sequence[str]) -> list[Mapping[str, str]]:
 
 
 def links(path: Path) -> list[str]:
-    """The targets of a document's links to files of this project, without their anchors."""
+    """Return the targets of a document's relative links, without their anchors."""
     found = re.findall(r"\]\(([^)\s]+)\)", path.read_text("utf-8"))
     return [
         target.partition("#")[0] for target in found if "://" not in target and target[0] != "#"

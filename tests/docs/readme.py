@@ -1,9 +1,8 @@
-"""What README.md promises under "Quick start": the two commands, read from it.
+"""Extract the two commands from the "Quick start" section of README.md.
 
     python tests/docs/readme.py README.md test        prints the second command
 
-Used by the tests beside this file and by `.ci/run`, before anything is installed: so this file
-knows the standard library only.
+`.ci/run` uses this file before anything is installed, so it imports only the standard library.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _SH_BLOCK = re.compile(r"^```sh\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 def quick_start(readme: str) -> str:
-    """The section of that name. Raises ValueError when there is not exactly one."""
+    """Return the "Quick start" section. Raises ValueError unless there is exactly one."""
     sections = _SECTION.findall(readme)
     if len(sections) != 1:
         raise ValueError(f"README.md has {len(sections)} sections named Quick start")
@@ -28,7 +27,7 @@ def quick_start(readme: str) -> str:
 
 
 def commands(readme: str) -> dict[str, str]:
-    """The commands by name. Raises ValueError unless there are two blocks of one line each."""
+    """Return the commands by name. Raises ValueError unless there are two one-line blocks."""
     blocks = [block.strip("\n") for block in _SH_BLOCK.findall(quick_start(readme))]
     if len(blocks) != len(COMMANDS) or any("\n" in block or not block for block in blocks):
         raise ValueError("Quick start holds exactly two sh blocks, of one line each")

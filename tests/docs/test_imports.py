@@ -1,4 +1,4 @@
-"""Whatever name of the library the documentation gives can be imported as it stands there."""
+"""Test that every dotted name in the documentation can be imported as written."""
 
 from __future__ import annotations
 
@@ -17,13 +17,12 @@ def names() -> list[str]:
     return sorted(found - {"distinv.keys"})  # This is a logger, not a module.
 
 
-def test_the_reference_names_many() -> None:
+def test_api_reference_lists_over_60_names() -> None:
     assert len(names()) > 60
 
 
 @pytest.mark.parametrize("name", names())
-def test_it_can_be_imported(name: str) -> None:
-    """`from distinv.calls import ship` once failed, though the reference had a `distinv.calls`."""
+def test_documented_name_can_be_imported(name: str) -> None:
     module, _, last = name.rpartition(".")
     try:
         import_module(name)

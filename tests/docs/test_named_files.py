@@ -1,4 +1,6 @@
-"""A file that a page or a comment names is there: files move, and the words stay behind."""
+"""Test that files named in pages and comments exist, since moving a file leaves such names
+stale.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ SOURCES += [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
 NAMED = re.compile(r"`((?:\w+/)+\w+\.py)`")
 
 
-def test_every_file_that_is_named_exists() -> None:
+def test_every_named_file_exists() -> None:
     present = [f"/{path.relative_to(ROOT)}" for path in SOURCES]
     named = {
         (path.name, name) for path in SOURCES for name in NAMED.findall(path.read_text("utf-8"))

@@ -90,7 +90,7 @@ class Plan:
     events: int
     """Maximum number of events in the fault phase.
 
-    This bounds the few runs that have far more events than `drawing.draw_pace` expects, such as
+    This bounds the few runs that have far more events than `fault_generator.draw_pace` expects, such as
     those whose election floods the network.
     """
     late: tuple[int, ...]
