@@ -1,4 +1,4 @@
-"""The tutorial, typed from top to bottom: files, commands and program, and what they answer."""
+"""Run the tutorial from top to bottom, and compare each command's output with the page."""
 
 from __future__ import annotations
 
@@ -32,15 +32,12 @@ _VARIES = re.compile(
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d\d:\d\d(?= UTC)|"
     r"\b[0-9a-f]{16}\b|(?<=key )[0-9a-f]{8}|(?<=\bseq )\d+|\d+(?= ledger rows)"
 )
-"""Times, what is random, and how far the copy of a running server has come."""
-
-ELSEWHERE = ("python3 ", ".venv/bin/python ", ". .venv/", "python shop.py")
-"""Commands for which the test stands: distinv is installed, the program's blocks are executed."""
+"""Output that differs between runs: times, random values and the position of a backup."""
 
 
 @define
 class Reader:
-    """Somebody who does what the page says, beside whatever else runs on this machine."""
+    """A reader who follows the tutorial, isolated from other clusters on this machine."""
 
     directory: Path
     patch: pytest.MonkeyPatch
@@ -50,7 +47,7 @@ class Reader:
     servers: list[subprocess.Popen[bytes]] = Factory(list)
 
     def type(self, command: str) -> str:
-        """Type one command; what it prints."""
+        """Run one command and return its output."""
         first, *words = shlex.split(command)
         if ">" in words:
             *words, _, name = words
@@ -68,24 +65,24 @@ class Reader:
             case "distinv" if words[0] == "serve":
                 self.serve(words)
             case "distinv":
-                if words[0] == "backup":  # nobody types so fast that there is no store yet
-                    self.program["inventory"].cluster(digest=True)  # for which each writes its own
+                if words[0] == "backup":  # The store may not be on disk yet.
+                    self.program["inventory"].cluster(digest=True)  # This makes servers write it.
                 main([*words, *self.network(words)])
                 return "".join(self.capture.readouterr())
             case _:
-                assert command.startswith(ELSEWHERE), command
+                assert command == "python shop.py"  # The test executes the program itself.
         return ""
 
     def network(self, words: list[str]) -> list[str]:
-        """What a command needs so that it finds these servers, and waits for a busy machine."""
+        """Return the options that make a command find these servers, even on a busy machine."""
         if words[0] in ("backup", "verify", "keygen", "credential"):
             return []
         return ["--beacon-port", str(self.beacon_port), "--timeout", "60"]
 
     def serve(self, words: list[str]) -> None:
-        """In a terminal of its own. Its input ends with this process."""
+        """Start a server process that stops when this process exits."""
         options = ["--beacon-port", str(self.beacon_port), "--until-stdin-closes"]
-        options += ["--bind", "127.0.0.1"]  # with a key a server is heard on the whole network
+        options += ["--bind", "127.0.0.1"]  # A key would enable all interfaces.
         command = [sys.executable, "-m", "distinv", *words, *options]
         self.servers.append(
             subprocess.Popen(
@@ -94,19 +91,19 @@ class Reader:
         )
 
     def visit(self, *words: str) -> str:
-        """Call the web application as its server would."""
+        """Call the WSGI application with these curl arguments, and return the response body."""
         request: dict[str, Any] = {"PATH_INFO": words[-1].partition("localhost:8000")[2]}
         if words[0] == "-d":
             data = words[1].encode()
             request |= {"REQUEST_METHOD": "POST", "CONTENT_LENGTH": str(len(data))}
             request["wsgi.input"] = BytesIO(data)
         else:
-            anyio.run(wait_until, self.page_has_followed, TIMEOUT_S, "the page is of before")
+            anyio.run(wait_until, self.page_is_current, TIMEOUT_S, "the front page is stale")
         setup_testing_defaults(request)
         return b"".join(self.program["shop"](request, lambda status, headers: None)).decode()
 
-    def page_has_followed(self) -> bool:
-        """It hears of a change a moment after whoever made it."""
+    def page_is_current(self) -> bool:
+        """Return whether the shop's copy of the stock has caught up with the cluster."""
         levels = self.program["inventory"].list_levels()
         found: bool = self.program["available"] == {each.sku: each.available for each in levels}
         return found
@@ -135,7 +132,7 @@ def reader(
 
 # The program's thread watches until the client is closed.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
-def test_everything_happens_as_it_is_told(reader: Reader) -> None:
+def test_tutorial_output_matches_the_page(reader: Reader) -> None:
     for block in _BLOCK.finditer(PAGE.read_text("utf-8")):
         match block["language"]:
             case "text":
@@ -145,5 +142,5 @@ def test_everything_happens_as_it_is_told(reader: Reader) -> None:
                 exec(compile(block["text"], str(PAGE), "exec"), reader.program)
             case "console":
                 for typed in _TYPED.finditer(block["text"]):
-                    said = reader.type(typed["command"])
-                    assert _VARIES.sub("…", said) == _VARIES.sub("…", typed["output"])
+                    output = reader.type(typed["command"])
+                    assert _VARIES.sub("…", output) == _VARIES.sub("…", typed["output"])
