@@ -1,4 +1,6 @@
-"""The commands in the documentation's consoles exist, and those that show a bug still do."""
+"""Check that the manual's shell commands parse, and that its example seeds still expose their
+bugs.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,7 @@ _FUZZING = ["python", "-m", "distinv.testing.fuzzing"]
 
 @frozen
 class Command:
-    """A line of a console that somebody is to type."""
+    """A command in a `console` block."""
 
     path: Path
     line: int
@@ -42,7 +44,7 @@ class Command:
         return list(self.words[:3]) == _FUZZING
 
     def parse(self) -> argparse.Namespace:
-        """With a cluster exported, as in the quickstart. Raises SystemExit for wrong usage."""
+        """Parse the command as if DISTINV_CLUSTER were set. Raises SystemExit on a usage error."""
         if self.is_fuzzing:
             return fuzzing.make_parser().parse_args(self.words[3:])
         return _parser().parse_args(self.words[1:])
@@ -56,7 +58,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def commands(path: Path) -> Iterator[Command]:
-    """All commands of this project in a document's consoles."""
+    """Yield the distinv commands in a document's `console` blocks."""
     text = path.read_text("utf-8")
     for block in _CONSOLE.finditer(text):
         first = text.count("\n", 0, block.start("text")) + 1
@@ -71,8 +73,8 @@ def commands(path: Path) -> Iterator[Command]:
 COMMANDS = [each for page in (ROOT / "README.md", *PAGES) for each in commands(page)]
 
 
-def planted(command: Command) -> tuple[argparse.Namespace, str]:
-    """The options of a command that runs one seed with a bug, and the bug; "" for any other."""
+def injected_bug(command: Command) -> tuple[argparse.Namespace, str]:
+    """Return a command's options and the bug that it injects into a single seed, or "" if none."""
     if command.is_fuzzing or command.words[1] != "simulate":
         return argparse.Namespace(), ""
     options = command.parse()
@@ -80,24 +82,26 @@ def planted(command: Command) -> tuple[argparse.Namespace, str]:
     return options, bug if options.seed is not None else ""
 
 
-SHOWN = [command for command in COMMANDS if "--seed" in command.words and planted(command)[1]]
+WITH_INJECTED_BUG = [
+    command for command in COMMANDS if "--seed" in command.words and injected_bug(command)[1]
+]
 
 
-def test_the_commands_are_found() -> None:
+def test_console_commands_are_collected() -> None:
     assert {each.path.name for each in COMMANDS} >= {"README.md", "cli.md", "verification.md"}
     assert any(each.is_fuzzing for each in COMMANDS)
     assert any(each.path.name == "security.md" and "status" in each.words for each in COMMANDS)
-    assert SHOWN
+    assert WITH_INJECTED_BUG
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=str)
-def test_it_can_be_typed(command: Command) -> None:
+def test_console_command_parses(command: Command) -> None:
     command.parse()
 
 
-@pytest.mark.parametrize("command", SHOWN, ids=str)
-def test_the_seed_shows_the_bug(command: Command) -> None:
-    options, bug = planted(command)
+@pytest.mark.parametrize("command", WITH_INJECTED_BUG, ids=str)
+def test_documented_seed_exposes_its_injected_bug(command: Command) -> None:
+    options, bug = injected_bug(command)
     schedule = SCHEDULES[options.schedule] if options.schedule else None
     plan = schedule.draw(options.seed) if schedule else draw_plan(options.seed)
     plan = plan.changed(options.set)
@@ -116,7 +120,7 @@ def test_the_seed_shows_the_bug(command: Command) -> None:
         "python -m distinv.testing.fuzzing --datagrams 0",
     ],
 )
-def test_what_cannot_be_typed_is_noticed(typed: str, tmp_path: Path) -> None:
+def test_invalid_console_command_is_detected(typed: str, tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text(f"```console\n$ {typed}   # some words\n```\n", "utf-8")
     (command,) = commands(page)
