@@ -1,9 +1,14 @@
-"""The programs of the quick start work as they are, beside the servers that it has started."""
+"""Run the programs of the quick start and the frameworks page against a real server."""
 
 from __future__ import annotations
 
+import ast
+import sys
 from collections.abc import Iterator
+from typing import Any
+from unittest.mock import Mock
 
+import anyio
 import pytest
 from anyio.from_thread import start_blocking_portal
 from documents import Block, documented_blocks
@@ -14,7 +19,7 @@ from distinv.testing.processes import ServerProcesses
 
 @pytest.fixture(scope="module")
 def servers(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
-    """One without a key, as after the page's first commands, with the goods of the page."""
+    """One server without a key, holding the stock left by the quick start's shell commands."""
     with (
         start_blocking_portal() as portal,
         portal.wrap_async_context_manager(
@@ -28,14 +33,41 @@ def servers(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
 
 
 @pytest.mark.parametrize("block", documented_blocks("program"), ids=str)
-def test_it_is_typed_and_sells(
+def test_quickstart_program_sells_an_order(
     block: Block,
     servers: ServerProcesses,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """The first of them wanted a key that nobody had made."""
+    """The programs must work without a key, because the reader has not created one yet."""
     monkeypatch.setattr("distinv.client.client.lan", lambda: servers.config)
     program = block.text.replace('"shop"', repr(servers.cluster))
     exec(compile(program, str(block), "exec"), {"__name__": "__main__"})
     assert any(part.isdecimal() for part in capsys.readouterr().out.split())
+
+
+def test_celery_task_sells_a_redelivered_order_once(
+    servers: ServerProcesses, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Celery is not a test dependency, so a stub leaves the task as a plain function."""
+    celery = Mock()
+    celery.Celery().task.return_value = lambda function: function
+    monkeypatch.setitem(sys.modules, "celery", celery)
+    monkeypatch.setattr("distinv.client.client.lan", lambda: servers.config)
+    (block,) = documented_blocks("celery")
+    names: dict[str, Any] = {}
+    exec(block.text.replace('"shop"', repr(servers.cluster)), names)
+    with names["inventory"] as inventory:
+        before = inventory.available("85123A")
+        assert names["sell"]("7", {"85123A": 1}) == names["sell"]("7", {"85123A": 1})
+        assert inventory.available("85123A") == before - 1
+
+
+def test_notebook_cells_print_the_stock(
+    servers: ServerProcesses, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("distinv.client.client.lan", lambda: servers.config)
+    (block,) = documented_blocks("notebook")
+    cells = block.text.replace('"shop"', repr(servers.cluster))
+    anyio.run(eval, compile(cells, str(block), "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), {})
+    assert capsys.readouterr().out.strip().isdecimal()

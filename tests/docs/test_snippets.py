@@ -1,32 +1,44 @@
-"""The Python in the documentation is executed."""
+"""Test the Python blocks in the manual."""
 
 from __future__ import annotations
 
 from pathlib import Path
+from textwrap import indent
 from types import ModuleType
 
 import pytest
-from documents import PAGES, Block, blocks, documented_blocks, elect
+from documents import PAGES, ROOT, Block, blocks, documented_blocks, elect
 
 from distinv.plugins.manager import Plugins
 
-MARKS = ("run", "compile", "program", "hook", "election", "interface", "tutorial")
+MARKS = (
+    "excerpt",
+    "celery",
+    "notebook",
+    "run",
+    "compile",
+    "program",
+    "hook",
+    "election",
+    "interface",
+    "tutorial",
+)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_block_says_how_it_is_tested(page: Path) -> None:
+def test_every_python_block_has_a_test_mark(page: Path) -> None:
     for block in blocks(page):
         assert block.mark.partition(" ")[0] in MARKS, str(block)
 
 
 @pytest.mark.parametrize("block", documented_blocks("run"), ids=str)
-def test_it_runs(block: Block, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_snippet_runs(block: Block, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     block.execute()
 
 
 @pytest.mark.parametrize("block", documented_blocks("compile"), ids=str)
-def test_it_defines_what_it_shows(block: Block) -> None:
+def test_snippet_defines_a_function_or_class(block: Block) -> None:
     defined = block.execute()
     assert any(
         callable(value) and getattr(value, "__module__", "") == "__document__"
@@ -35,11 +47,18 @@ def test_it_defines_what_it_shows(block: Block) -> None:
 
 
 @pytest.mark.parametrize("block", documented_blocks("election"), ids=str)
-def test_the_election_elects(block: Block) -> None:
-    """In the simulator, under whatever goes wrong there; and it is not the watchdog's doing."""
+def test_election_snippet_elects_a_leader(block: Block) -> None:
+    """The election itself, and not just the watchdog, nominates leaders under simulated faults."""
     _, label = block.mark.split()
     plugin = ModuleType(label)
     vars(plugin).update(block.execute())
     outcomes = elect(Plugins([plugin], installed=False).election(label))
     assert [outcome.failure for outcome in outcomes] == ["", "", ""]
     assert any("nominates this server" in line for each in outcomes for line in each.lines)
+
+
+@pytest.mark.parametrize("block", documented_blocks("excerpt"), ids=str)
+def test_excerpt_matches_its_source_file(block: Block) -> None:
+    _, name = block.mark.split()
+    source = (ROOT / name).read_text("utf-8")
+    assert any(indent(block.text, "    " * depth) in source for depth in range(3))
