@@ -115,7 +115,9 @@ class StoreBackend(Backend):
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
         self.machine = StateMachine(path, limits, durable=True)
-        self._agreement = ClusterSettings(PROTOCOL_VERSIONS[1], encode_limits(limits or LIMITS))
+        self._cluster_settings = ClusterSettings(
+            PROTOCOL_VERSIONS[1], encode_limits(limits or LIMITS)
+        )
         self._name = name
         self._clock = StoreClock(clock)
         self._lock = RLock()
@@ -233,8 +235,8 @@ class StoreBackend(Backend):
     def _append(self, *commands: LogCommand) -> Sequence[Applied]:
         machine = self.machine
         # A store has no peers to agree with, so its own settings take effect immediately.
-        if commands and machine.agreement != self._agreement:
-            commands = (self._agreement, *commands)
+        if commands and machine.cluster_settings != self._cluster_settings:
+            commands = (self._cluster_settings, *commands)
         payload = encode_batch(list(commands))
         return machine.apply(
             make_entry(machine.position, NO_BALLOT, self._now(), EntryKind.COMMANDS, payload)

@@ -51,10 +51,10 @@ def accepted_or_raise(outcome: Outcome) -> Accepted:
             raise Unavailable("The command was cancelled before it took effect.")
 
 
-def rejection_error(refused: TextRejection) -> RejectionError:
+def rejection_error(rejection: TextRejection) -> RejectionError:
     """Return the exception for a rejected command."""
-    error = _error_of(refused)
-    error.operation = refused.operation
+    error = _error_of(rejection)
+    error.operation = rejection.operation
     return error
 
 

@@ -81,7 +81,7 @@ def diagnose(
     found += [note(f"{each}. {_ROLLBACK_ADVICE}") for each in put_back(replies)]
     found += _several_keys(replies)
     found += _duplicates(seen)
-    found += _other_keys(seen, blamed=not replies)
+    found += _other_keys(seen, is_cause=not replies)
     found += _other_versions(cluster, seen)
     return found
 
@@ -434,8 +434,8 @@ def _duplicates(seen: Observations) -> list[Finding]:
     ]
 
 
-def _other_keys(seen: Observations, *, blamed: bool) -> list[Finding]:
-    """Report servers that use a different key: as a problem if `blamed`, otherwise as a note."""
+def _other_keys(seen: Observations, *, is_cause: bool) -> list[Finding]:
+    """Report servers that use a different key: as a problem if `is_cause`, otherwise as a note."""
     keys = _wrong_keys(seen)
     if not keys:
         return []
@@ -444,7 +444,7 @@ def _other_keys(seen: Observations, *, blamed: bool) -> list[Finding]:
         f"servers with a different key: {places}. All servers and clients of a cluster need the "
         "same --key FILE (or DISTINV_KEY)"
     )
-    return [bad(text) if blamed else note(text)]
+    return [bad(text) if is_cause else note(text)]
 
 
 def _other_versions(cluster: str, seen: Observations) -> list[Finding]:

@@ -139,8 +139,8 @@ def show_receipt(options: argparse.Namespace, receipt: Receipt) -> int:
         print_json(receipt)
         return DONE
     again = " (replayed: the idempotency key was already used)" if receipt.replayed else ""
-    place = f"seq {receipt.seq}" if receipt.seq else "applied in several partitions"
-    say(f"{place} at {receipt.at.astimezone():%Y-%m-%d %H:%M:%S}{again}")
+    position = f"seq {receipt.seq}" if receipt.seq else "applied in several partitions"
+    say(f"{position} at {receipt.at.astimezone():%Y-%m-%d %H:%M:%S}{again}")
     if receipt.levels:
         show(options, {}, LEVEL_COLUMNS, receipt.levels)
     if receipt.reservations:

@@ -46,19 +46,19 @@ def add_to(commands: Commands) -> None:
             )
         add_client(parser)
         parser.set_defaults(run=_run, action=name)
-    hand_over = commands.add_parser(
+    transfer_leadership = commands.add_parser(
         "hand-over",
         help="transfer leadership to another voter",
         description="Transfer leadership to another voter.",
     )
-    hand_over.add_argument(
+    transfer_leadership.add_argument(
         "server",
         metavar="SERVER",
         nargs="?",
         help="server name or hexadecimal id (default: the most up-to-date voter)",
     )
-    add_client(hand_over)
-    hand_over.set_defaults(run=_run, action="hand-over")
+    add_client(transfer_leadership)
+    transfer_leadership.set_defaults(run=_run, action="hand-over")
 
 
 def _run(options: argparse.Namespace) -> int:

@@ -140,7 +140,7 @@ def checked_type(
     `words` describes the valid values in the error message.
     """
 
-    def convert_or_say(text: str) -> T:
+    def convert_or_explain(text: str) -> T:
         try:
             value = convert(text)
         except ValueError:
@@ -150,7 +150,7 @@ def checked_type(
                 return value
         raise argparse.ArgumentTypeError(f"{text!r} is not {words}")
 
-    return convert_or_say
+    return convert_or_explain
 
 
 whole = checked_type("a whole number", int)

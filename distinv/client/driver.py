@@ -240,7 +240,7 @@ class ClientDriver:
     async def _probe(self, address: Address) -> None:
         try:
             if await self._transport.probe(address):
-                self.session.on_refused(address, monotonic_us())
+                self.session.on_connection_refused(address, monotonic_us())
                 self._alarm.ring()
         finally:
             del self._probing[address]

@@ -173,7 +173,9 @@ class Router:
         )
 
     def probes(self) -> list[Address]:
-        """Return the addresses to probe for a closed port. Report closed ports to `on_refused`."""
+        """Return the addresses to probe for a closed port. Report closed ports to
+        `on_connection_refused`.
+        """
         asked, self._probes = self._probes, []
         return asked
 
@@ -390,7 +392,7 @@ class Router:
         if self.table.at(event.address) or not self.table.all():
             self._problems.note(event, now)
 
-    def on_refused(self, address: Address, now: int) -> None:
+    def on_connection_refused(self, address: Address, now: int) -> None:
         """Leave the current server if its address has refused the connection."""
         current = self._current_server
         if current is not None and address == self._address_of(current):

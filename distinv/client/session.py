@@ -330,9 +330,9 @@ class ClientSession:
         for item in incoming:
             self._deliver(item, now)
 
-    def on_refused(self, address: Address, now: int) -> None:
+    def on_connection_refused(self, address: Address, now: int) -> None:
         """Handle "connection refused" from an address, which means that its server is gone."""
-        self._router.on_refused(address, now)
+        self._router.on_connection_refused(address, now)
 
     def probes(self) -> list[Address]:
         """Return the silent addresses that the driver should probe for a closed port."""

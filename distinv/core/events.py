@@ -292,7 +292,7 @@ class Probe(_Value, frozen=True):
 class ServerState(Enum):
     """State of a server, as shown by `distinv status`."""
 
-    BLANK = "blank"
+    UNINITIALIZED = "blank"
     FOLLOWER = "follower"
     CANDIDATE = "candidate"
     LEADER = "leader"

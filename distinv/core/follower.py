@@ -96,9 +96,9 @@ class Follower:
         elif isinstance(message, TransferRequest):
             self._on_transfer_order(message)
         elif message.ballot == self._node.leader_ballot:
-            self._on_behind(message)
+            self._on_snapshot_needed(message)
 
-    def _on_behind(self, message: SnapshotNeeded) -> None:
+    def _on_snapshot_needed(self, message: SnapshotNeeded) -> None:
         # Compare with the commit index, because the log may be longer but diverge after it.
         if message.base > self._node.commit:
             self._node.emit(FetchSnapshot(self._leader()))

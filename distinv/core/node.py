@@ -236,7 +236,7 @@ class Node(Replica):
     @property
     def state(self) -> ServerState:
         if self.bootstrap is not None:
-            return ServerState.BLANK
+            return ServerState.UNINITIALIZED
         if isinstance(self.role, Leader):
             return ServerState.LEADER
         return ServerState.CANDIDATE if isinstance(self.role, Candidate) else ServerState.FOLLOWER
@@ -335,7 +335,7 @@ def _on_read(node: Node, event: Read) -> None:
     node.role.read(event.request_id)
 
 
-def _on_protocol_heard(node: Node, event: ProtocolReported) -> None:
+def _on_protocol_reported(node: Node, event: ProtocolReported) -> None:
     source = event.source
     if not (event.server_name or source in node.voters or source in node.protocols.heard):
         return
@@ -481,7 +481,7 @@ def _for_follower(node: Node, source: NodeId, message: Any) -> None:
         node.role.on_message(message)
 
 
-def _on_dismissed(node: Node, source: NodeId, message: Removed) -> None:
+def _on_removed(node: Node, source: NodeId, message: Removed) -> None:
     if isinstance(node.role, Follower) and source == node.leader:
         node.abstain(message.voters_index)
         # Acknowledge now, because this server may stop at once and the leader is waiting for
@@ -515,7 +515,7 @@ _ROUTINE = frozenset(
 _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Received: _on_received,
     BeaconSeen: joining.on_beacon,
-    ProtocolReported: _on_protocol_heard,
+    ProtocolReported: _on_protocol_reported,
     OtherClusterFound: dissolution.on_other_cluster,
     ClusterGone: dissolution.on_dissolved,
     Persisted: _on_persisted,
@@ -547,7 +547,7 @@ _MESSAGES: dict[type, Callable[[Node, NodeId, Any], None]] = {
     Pull: _on_pull,
     ReadIndexReply: _for_follower,
     TransferRequest: _for_follower,
-    Removed: _on_dismissed,
+    Removed: _on_removed,
     PreVoteReply: _for_candidate,
     Promise: _on_promise,
     PrepareRejected: _for_candidate,

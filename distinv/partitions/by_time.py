@@ -41,9 +41,9 @@ async def page_by_time(
     assert isinstance(query, LedgerQuery | ReservationsQuery)
 
     async def read(number: int, limit: int) -> Page[T]:
-        ask = query_after(cursors[number])
-        limited: Any = ask.query
-        return ask.read(await query_partition(requests, number, replace(limited, limit=limit)))
+        prepared = query_after(cursors[number])
+        limited: Any = prepared.query
+        return prepared.read(await query_partition(requests, number, replace(limited, limit=limit)))
 
     async def read_first(number: int) -> Page[T]:
         """Return the rows taken from a page. A partial page is queried again to get its cursor."""

@@ -114,9 +114,9 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
 
     Return the seq at which it was fulfilled, or None.
     """
-    number, ask = attempt.numbers[0], query_builders.get_reservation(attempt.primary)
+    number, prepared = attempt.numbers[0], query_builders.get_reservation(attempt.primary)
     try:
-        primary = await requests.query(number, ask)
+        primary = await requests.query(number, prepared)
     except UnknownReservation:
         raise lost_reservation(attempt, number) from None
     if primary.reference != attempt.order:
@@ -125,7 +125,7 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
         try:
             await requests.send(number, Release(primary.id))
         except ReservationClosed:  # The original caller ended it first.
-            primary = await requests.query(number, ask)
+            primary = await requests.query(number, prepared)
     return primary.version if primary.state == "fulfilled" else None
 
 
@@ -244,10 +244,10 @@ async def find(
     """Return all matching reservations in a partition, oldest first."""
     found: list[Reservation] = []
     while True:
-        ask = query_builders.list_reservations(
+        prepared = query_builders.list_reservations(
             state, reference=reference, after=after, limit=LIMITS.page_rows
         )
-        page = await requests.query(number, ask)
+        page = await requests.query(number, prepared)
         found += page
         if (after := page.next) is None:
             return found

@@ -39,8 +39,8 @@ async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operat
     available: dict[_Key, int] = {}
     reserved: dict[_Key, int] = {}
     for start in range(0, len(keys), LIMITS.lines_per_command):
-        ask = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
-        for level in await requests.query(number, ask):  # This may raise UnknownLocation.
+        prepared = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
+        for level in await requests.query(number, prepared):  # This may raise UnknownLocation.
             available[level.sku, level.location] = level.available
             reserved[level.sku, level.location] = level.reserved + level.committed
     for index in share:
@@ -81,8 +81,8 @@ def _check_item(sku: str, operation: c.Operation, index: int, unknown: Unknown) 
 async def _check_empty(requests: Requests, number: int, location: str) -> None:
     after = None
     while location != MAIN:  # Every partition rejects deleting the main location anyway.
-        ask = query_builders.list_levels("", location, None, after, LIMITS.page_rows)
-        page = await requests.query(number, ask)
+        prepared = query_builders.list_levels("", location, None, after, LIMITS.page_rows)
+        page = await requests.query(number, prepared)
         if any(level.on_hand for level in page):
             raise _rejection(Reason.LOCATION_HAS_STOCK, location, 0)
         if (after := page.next) is None:

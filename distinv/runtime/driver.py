@@ -132,7 +132,7 @@ class Driver:
         self._clock_read_at = -_CLOCK_US
         self._alarm = Alarm()
         self._changed = anyio.Event()
-        self._situation: tuple[Any, ...] = ()
+        self._view: tuple[Any, ...] = ()
         self._leadership: LeaderChanged | None = None
         self._stopping = False
         self.ended = anyio.Event()
@@ -482,10 +482,10 @@ class Driver:
     def _process_commits(self, now: int) -> None:
         outcomes = self._committed.outcomes
         while outcomes:
-            ticket = outcomes.popleft()
-            if isinstance(ticket, StorageError):
-                raise ticket
-            self.engine.persisted(ticket, now)
+            write_id = outcomes.popleft()
+            if isinstance(write_id, StorageError):
+                raise write_id
+            self.engine.persisted(write_id, now)
 
     def _answer_and_write(self, now: int) -> None:
         """End the engine's turn, and end it again if the disk write completes quickly."""
@@ -541,10 +541,10 @@ class Driver:
         while self._log_worker is not None and self.engine.log_requests:
             self._start(self._log_worker.run, self.engine.log_requests.pop(0))
         node = self.engine.node
-        hands_over = type(node.role) is Leader and node.role.transfer.target is not None
-        situation = (node.role, hands_over, node.leader, node.leader_ballot, node.serving)
-        if turn.lines or self._measurements is not None or situation != self._situation:
-            self._publish(turn, situation)
+        transferring = type(node.role) is Leader and node.role.transfer.target is not None
+        view = (node.role, transferring, node.leader, node.leader_ballot, node.serving)
+        if turn.lines or self._measurements is not None or view != self._view:
+            self._publish(turn, view)
 
     # --- observers ------------------------------------------------------------------------------
 
@@ -567,12 +567,12 @@ class Driver:
             self.engine.control.disk = disk
             await anyio.sleep(_TICK_S)
 
-    def _publish(self, turn: Turn, situation: tuple[Any, ...]) -> None:
+    def _publish(self, turn: Turn, view: tuple[Any, ...]) -> None:
         """Publish the turn's log messages, leadership changes and, for observers, progress."""
         node = self.engine.node
         events: list[object] = list(turn.lines)
-        if situation != self._situation:
-            self._situation = situation
+        if view != self._view:
+            self._view = view
             self._changed.set()
             self._changed = anyio.Event()
             leadership = LeaderChanged(node.leader, node.leader_ballot, node.serving)

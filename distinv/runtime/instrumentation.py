@@ -96,10 +96,11 @@ def disk_space(path: str) -> DiskSpace | None:
 def counters_of(engine: Engine) -> dict[str, int]:
     endpoint = engine.endpoint
     dropped = {f"dropped: {reason}": count for reason, count in endpoint.dropped.items()}
-    not_taken = {
-        f"not taken: {reason}": count for reason, count in engine.client_handler.not_taken.items()
+    not_appended = {
+        f"not taken: {reason}": count
+        for reason, count in engine.client_handler.not_appended.items()
     }
-    return asdict(endpoint.stats) | dropped | not_taken
+    return asdict(endpoint.stats) | dropped | not_appended
 
 
 def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:

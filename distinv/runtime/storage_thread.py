@@ -20,7 +20,7 @@ from distinv.errors import StorageError
 from distinv.storage.api import Record
 
 _END: tuple[int, Sequence[Record]] = (0, ())
-_LOOK_EVERY_S = 5.0
+_POLL_INTERVAL_S = 5.0
 """Interval between storage health checks, which are empty commits."""
 
 
@@ -33,7 +33,7 @@ class Commits(Protocol):
 class Committer(Protocol):
     """The interface through which a driver submits its writes."""
 
-    def submit(self, ticket: int, records: Sequence[Record]) -> None: ...
+    def submit(self, write_id: int, records: Sequence[Record]) -> None: ...
 
     def close(self) -> None: ...
 
@@ -57,13 +57,13 @@ class StorageThread:
         self._thread = threading.Thread(target=self._run, name="distinv-storage", daemon=True)
         self._thread.start()
 
-    def submit(self, ticket: int, records: Sequence[Record]) -> None:
+    def submit(self, write_id: int, records: Sequence[Record]) -> None:
         """Queue `records` after all earlier writes, without blocking. Tickets must increase.
 
         After a failure or `close`, the write is ignored and `done` is not called.
         """
         if not self._is_over:
-            self._queue.put((ticket, records))
+            self._queue.put((write_id, records))
 
     def close(self) -> None:
         """Commit what is still queued, then end the thread. The storage stays open."""
@@ -72,7 +72,7 @@ class StorageThread:
         self._thread.join()
 
     def _run(self) -> None:
-        ends, next_check_at = False, monotonic() + _LOOK_EVERY_S
+        ends, next_check_at = False, monotonic() + _POLL_INTERVAL_S
         while not ends:
             batch = self._take()
             if batch and batch[-1] is _END:
@@ -83,7 +83,7 @@ class StorageThread:
                 if records:
                     self._storage.commit(records)
                 if ends or monotonic() >= next_check_at:
-                    next_check_at = monotonic() + _LOOK_EVERY_S
+                    next_check_at = monotonic() + _POLL_INTERVAL_S
                     self._storage.commit([])
             except Exception as error:
                 self._is_over = True
@@ -96,7 +96,7 @@ class StorageThread:
         """Wait for writes and return all that are queued, or an empty list after a timeout."""
         queue = self._queue
         try:
-            batch = [queue.get(timeout=_LOOK_EVERY_S)]
+            batch = [queue.get(timeout=_POLL_INTERVAL_S)]
         except Empty:
             return []
         while not queue.empty():
@@ -117,7 +117,7 @@ class StorageInline:
         self._done = done
         self._has_ended = False
 
-    def submit(self, ticket: int, records: Sequence[Record]) -> None:
+    def submit(self, write_id: int, records: Sequence[Record]) -> None:
         """Commit immediately. After a failure or `close`, the write is ignored."""
         if self._has_ended:
             return
@@ -128,7 +128,7 @@ class StorageInline:
             self._has_ended = True
             self._done(_as_failure(error))
         else:
-            self._done(ticket)
+            self._done(write_id)
 
     def close(self) -> None:
         self._has_ended = True

@@ -133,7 +133,7 @@ class AdminRequests:
             self.outbox.append((client, Answer(request.number, b"")))
         elif len(fingerprint) != FINGERPRINT_BYTES or self._key_print() in (b"", fingerprint):
             self._deny(client, request, "invalid key, or the server still encrypts with it", view)
-        elif max(view.protocol, machine.agreement.protocol) < KEY_DROPS_SINCE:
+        elif max(view.protocol, machine.cluster_settings.protocol) < KEY_DROPS_SINCE:
             rejection = view.explain_protocol("dropping a key", KEY_DROPS_SINCE)
             self._deny(client, request, rejection or "not_yet", view)
         else:
@@ -150,7 +150,7 @@ class AdminRequests:
         revoked = permissions.machine.revoked
         # A server that is down cannot report its protocol, but the log may show that all servers
         # already support it.
-        protocol = max(view.protocol, permissions.machine.agreement.protocol)
+        protocol = max(view.protocol, permissions.machine.cluster_settings.protocol)
         rejection = ""
         if not request.name:
             rejection = "the name of the credential is required"

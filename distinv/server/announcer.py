@@ -85,7 +85,7 @@ class Announcer:
         self._client_handler.drop_idle_clients(now - self._timing.link_idle_us)
         self.server_list.refresh(now)
 
-    def answer_seek(self, incoming: Incoming, cluster_name: str, now: int) -> None:
+    def reply_to_discover(self, incoming: Incoming, cluster_name: str, now: int) -> None:
         """Answer a discovery request for our cluster name.
 
         Clients of another cluster with this name are answered too, because ours may have replaced
@@ -93,7 +93,7 @@ class Announcer:
         """
         if cluster_name != self._settings.cluster_name:
             return
-        self._dissolving.on_seek(incoming, now)
+        self._dissolving.on_discover(incoming, now)
         if self._node.identified:
             self._endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
 

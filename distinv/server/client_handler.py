@@ -99,7 +99,7 @@ class ClientHandler:
         protocol.
         """
         self.view = LeadershipView(False, False, False, None, None)
-        self.not_taken: dict[str, int] = {}
+        self.not_appended: dict[str, int] = {}
         """Number of rejected command attempts, by reason."""
         self.on_answered: Callable[[Request, int, bytes], None] | None = None
         """Observer callback that receives each accepted command, its arrival time and its
@@ -172,7 +172,7 @@ class ClientHandler:
         self, client: NodeId, key: tuple[int, int], copy: int, reason: str, detail: str = ""
     ) -> None:
         view = self.view
-        self.not_taken[reason] = self.not_taken.get(reason, 0) + 1
+        self.not_appended[reason] = self.not_appended.get(reason, 0) + 1
         if reason == "no_leader" and view.dissolving:
             detail = _DISSOLVING
         message = RequestNotAppended(
@@ -333,9 +333,9 @@ class ClientHandler:
         """Return whether an entry that has not been applied yet could open this unknown session."""
         return False  # A serving leader has applied everything that a client can know of.
 
-    def _deny(self, client: NodeId, message: Request, claims: Claims, why: str) -> None:
+    def _deny(self, client: NodeId, message: Request, claims: Claims, reason: str) -> None:
         key = (message.session, message.number)
-        self._reject(client, key, message.copy, "permission_denied", why)
+        self._reject(client, key, message.copy, "permission_denied", reason)
 
     def _acceptable(self, client: NodeId, message: Request, claims: Claims | None) -> bool:
         if not message.command:
@@ -350,7 +350,7 @@ class ClientHandler:
             self._deny(client, message, claims, denied)
             return False
         needed = command.protocol
-        if needed > self._machine.agreement.protocol:
+        if needed > self._machine.cluster_settings.protocol:
             # Only the log can enable a protocol, because this server's view may change before it
             # appends.
             detail = None

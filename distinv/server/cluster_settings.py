@@ -1,6 +1,6 @@
 """Cluster settings: the protocol version and shared limits, recorded in the log.
 
-Once all servers support the settings, the leader appends an `ClusterSettings` ahead of its next
+Once all servers support the settings, the leader appends a `ClusterSettings` ahead of its next
 commands. The settings therefore change at a single log position, and a cluster without commands has
 no such entry. An operation of a newer protocol is accepted only after that protocol's
 `ClusterSettings` has been applied.
@@ -47,7 +47,7 @@ class SettingsProposer:
         rely on the last known protocol of an unreachable member, which may have been downgraded
         since.
         """
-        node, present = self._node, machine.agreement
+        node, present = self._node, machine.cluster_settings
         may_change = present.protocol < CLUSTER_SETTINGS_SINCE or node.may_change_settings
         kinds = {type(each) for each in commands}
         newest = node.cluster_protocol if may_change else 0

@@ -97,7 +97,7 @@ class Dissolving:
             self._maybe_probe(incoming, beacon, now)
         return False
 
-    def on_seek(self, incoming: Incoming, now: int) -> None:
+    def on_discover(self, incoming: Incoming, now: int) -> None:
         """Notify a client that is still looking for a dissolved cluster."""
         gone = self._gone.get(incoming.cluster_id)
         if gone is not None:
@@ -127,7 +127,7 @@ class Dissolving:
             probe = ClusterProbe(self._settings.cluster_name, other.nonce)
             self._endpoint.send_to(incoming.address, encode(probe), now, incoming.seal)
 
-    def on_encounter(self, incoming: Incoming, message: ClusterProbe, now: int) -> None:
+    def on_cluster_probe(self, incoming: Incoming, message: ClusterProbe, now: int) -> None:
         """Answer a probe, but only if this cluster has a leader and is not dissolving."""
         node, own = self._node, self._endpoint.cluster_id
         if message.cluster_name != self._settings.cluster_name or not own:

@@ -106,14 +106,14 @@ class DuplicateIdentity:
         state.probe_at = now + self._timing.notice_us
         return self.probe(now)
 
-    def on_claim(
-        self, claim: IdentityProbe, address: Address, now: int
+    def on_identity_probe(
+        self, probe: IdentityProbe, address: Address, now: int
     ) -> list[IdentityProbe | IdentityConflict]:
         """Return the responses to a probe for our id: a reply, and possibly a counter-probe."""
-        if claim.node != self._node or claim.boot == self._boot:
+        if probe.node != self._node or probe.boot == self._boot:
             return []
         answers: list[IdentityProbe | IdentityConflict] = [
-            IdentityConflict(self._node, claim.nonce, self._boot, self._up_us(now))
+            IdentityConflict(self._node, probe.nonce, self._boot, self._up_us(now))
         ]
         state = self._state_of(address, now)
         # Send a probe with every reply, because the first reply to arrive may stop the peer.
@@ -121,7 +121,7 @@ class DuplicateIdentity:
             answers.append(self._probe(state, now))
         return answers
 
-    def on_claimed(self, claimed: IdentityConflict, address: Address, now: int) -> None:
+    def on_identity_conflict(self, claimed: IdentityConflict, address: Address, now: int) -> None:
         """Handle a reply from a process with our id, and decide which of the two must stop."""
         asked_us = self._uptime_by_nonce.get(claimed.nonce)
         if asked_us is None or claimed.node != self._node or claimed.boot == self._boot:

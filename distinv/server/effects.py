@@ -56,7 +56,7 @@ class Effects:
             events.Probe: self._probe,
             events.LeaderChanged: self._leader_changed,
             events.MembersChanged: lambda effect, now: self.announcer.server_list.changed(),
-            events.Bootstrapped: self._born,
+            events.Bootstrapped: self._bootstrapped,
             events.LogMessage: lambda effect, now: context.lines.append(effect),
             **dict.fromkeys(events.LogRequest.__subclasses__(), self._log_request),
         }
@@ -123,7 +123,7 @@ class Effects:
         server_list.changed()
         self.announcer.announce_by(now + self.context.timing.link_ack_us)
 
-    def _born(self, effect: events.Bootstrapped, now: int) -> None:
+    def _bootstrapped(self, effect: events.Bootstrapped, now: int) -> None:
         self.context.endpoint.cluster_id = ClusterId(effect.cluster_id)
         self.announcer.announce_by(now)
 

@@ -95,7 +95,7 @@ class Engine:
 
         Args:
             make_snapshot: Called on the loop; returns a function that copies the store in a thread.
-            pieces: Storage for the chunks of a snapshot received from another server.
+            snapshot_sink: Storage for the chunks of a snapshot received from another server.
             remembered: Dissolved clusters that this server belonged to.
             joins: Id of the cluster that this server is going to join, or 0.
             group: Multicast address that reaches all servers, if the transport has one.
@@ -239,9 +239,9 @@ class Engine:
                 "with `distinv revoke`"
             )
 
-    def persisted(self, ticket: int, now: int) -> None:
+    def persisted(self, write_id: int, now: int) -> None:
         """Report that the write of an earlier turn, and all writes before it, are durable."""
-        self._step(events.Persisted(ticket), now)
+        self._step(events.Persisted(write_id), now)
 
     def on_log_event(self, event: events.LogEvent, now: int) -> None:
         """Process a result of one of the `log_requests`."""
@@ -332,8 +332,8 @@ class Engine:
                 commands = self._proposer.prepend_settings(commands, self.machine, needed=needed)
             self._step(events.Submit(commands), now)
         if client_handler.reads.unsubmitted:
-            for ticket in client_handler.reads.take_request_ids():
-                self._step(events.Read(ticket), now)
+            for write_id in client_handler.reads.take_request_ids():
+                self._step(events.Read(write_id), now)
         write = None
         self._view_is_current = False
         self.multicaster.failed_in_turn = False
@@ -481,7 +481,7 @@ class Engine:
         if leader is not None and leader != self.self_id:
             address = self.endpoint.address_of(leader)
         protocol = node.cluster_protocol
-        settled = max(protocol, self.machine.agreement.protocol) >= node.protocol
+        settled = max(protocol, self.machine.cluster_settings.protocol) >= node.protocol
         self.client_handler.view = LeadershipView(
             node.serving,
             getattr(node.role, "transferring", False),

@@ -96,10 +96,10 @@ class IdentityCheck:
             except BadDatagram:
                 continue
             if isinstance(message, IdentityProbe):
-                for answer in self._duplicates.on_claim(message, address, now):
+                for answer in self._duplicates.on_identity_probe(message, address, now):
                     self._endpoint.send_to(address, encode(answer), now, incoming.seal)
             elif isinstance(message, IdentityConflict):
-                self._duplicates.on_claimed(message, address, now)
+                self._duplicates.on_identity_conflict(message, address, now)
         self._receiver.take_events()
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:

@@ -62,7 +62,7 @@ class Leaving:
             return events.VoteChange(LEAVE_REQUEST_ID, node.self_id, False, stop=True)
         return node.leader, AdminRequest(0, "leave", node.self_id, confirmed=True)
 
-    def on_dismissed(self, source: NodeId) -> None:
+    def on_removed(self, source: NodeId) -> None:
         if source == self._node.leader:
             self.next_check_at, self.done = None, True
 

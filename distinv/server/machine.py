@@ -57,7 +57,7 @@ class Machine(Protocol):
         ...
 
     @property
-    def agreement(self) -> ClusterSettings:
+    def cluster_settings(self) -> ClusterSettings:
         """The cluster settings in effect: the last ones applied, initially those of protocol 1."""
         ...
 

@@ -77,11 +77,11 @@ class Peers:
                 if self.announcer.on_beacon(incoming, message, now):
                     self._on_peer_beacon(incoming, message, now)
             case Discover():
-                self.announcer.answer_seek(incoming, message.cluster_name, now)
+                self.announcer.reply_to_discover(incoming, message.cluster_name, now)
             case IdentityProbe() | IdentityConflict():
-                self._on_claim(incoming, message, now)
+                self._on_identity_probe(incoming, message, now)
             case ClusterProbe():
-                self.dissolving.on_encounter(incoming, message, now)
+                self.dissolving.on_cluster_probe(incoming, message, now)
             case ClusterProbeReply():
                 if (met := self.dissolving.on_encountered(message, now)) is not None:
                     self._step(met, now)
@@ -119,12 +119,12 @@ class Peers:
         if (gone := self.dissolving.on_dissolved_report(incoming, message)) is not None:
             self._step(gone, now)
 
-    def _on_claim(
+    def _on_identity_probe(
         self, incoming: Incoming, message: IdentityProbe | IdentityConflict, now: int
     ) -> None:
         address = incoming.address
         if isinstance(message, IdentityConflict):
-            self.duplicates.on_claimed(message, address, now)
+            self.duplicates.on_identity_conflict(message, address, now)
             return
-        for answer in self.duplicates.on_claim(message, address, now):
+        for answer in self.duplicates.on_identity_probe(message, address, now):
             self._endpoint.send_to(address, encode(answer), now, incoming.seal)

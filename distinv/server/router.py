@@ -123,7 +123,7 @@ class Router:
             case messages.NoopRequest():
                 self.context.step(events.AppendNoop(), now)
             case messages.Removed(stop=True):
-                self.leaving.on_dismissed(peer)
+                self.leaving.on_removed(peer)
             case _:
                 self.on_core_message(incoming, message, now)
 
@@ -136,10 +136,10 @@ class Router:
         An uninitialized server participates only in the cluster that it has accepted or wants to
         join.
         """
-        birth = self.context.node.bootstrap
-        if birth is None or kind in (messages.BootstrapOffer, messages.BootstrapReply):
+        bootstrap = self.context.node.bootstrap
+        if bootstrap is None or kind in (messages.BootstrapOffer, messages.BootstrapReply):
             return True
-        return incoming.cluster_id != 0 and incoming.cluster_id == birth.cluster_id
+        return incoming.cluster_id != 0 and incoming.cluster_id == bootstrap.cluster_id
 
     # --- links --------------------------------------------------------------------------------
 

@@ -211,12 +211,12 @@ class ServerList:
             progress = role.progress_of(peer)
             index = 0 if progress is None else progress.verified
             reached = role.reaches(peer)
-            standing = "follower" if peer in voters else "learner"
+            state = "follower" if peer in voters else "learner"
             found[int(peer)] = ServerInfo(
                 peer,
                 self._name_of(peer, role.name_of(peer)),
                 self._endpoint.address_of(peer),
-                standing if reached else "unreachable",
+                state if reached else "unreachable",
                 index,
                 peer in voters,
                 max(0, node.commit - index),

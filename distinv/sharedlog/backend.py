@@ -27,10 +27,10 @@ from distinv.wire.messages import AdminRequest, Beacon, ClusterDissolved, Reques
 
 
 def shared_log_backend(settings: LogSettings) -> Backend:
-    return Backend(partial(Relay, settings), _RelayFront, _RelayControl, _RelayNeighbours)
+    return Backend(partial(Relay, settings), _RelayClientHandler, _RelayControl, _RelayPeers)
 
 
-class _RelayFront(ClientHandler):
+class _RelayClientHandler(ClientHandler):
     def __init__(
         self,
         machine: Machine,
@@ -89,7 +89,7 @@ class _RelayControl(Control):
         self._client_handler.reads.after_barrier(client, message.number, decide)
 
 
-class _RelayNeighbours(Peers):
+class _RelayPeers(Peers):
     def _beacon_mark(self) -> bytes:
         """Return a mark that other relays compare with their history to detect a copied log."""
         return self.announcer.histories.mark()

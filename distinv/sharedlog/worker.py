@@ -68,12 +68,12 @@ async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecor
 
 class LogWorker:
     def __init__(
-        self, log: SharedLog, relay: Sequencer, pieces: SnapshotSink, host: WorkerHost
+        self, log: SharedLog, relay: Sequencer, snapshot_sink: SnapshotSink, host: WorkerHost
     ) -> None:
         assert isinstance(relay, Relay), "the engine was created without `shared_log_backend`"
         self._log = log
         self._relay = relay
-        self._sink = pieces
+        self._sink = snapshot_sink
         self._host = host
         self._timing = relay.timing
         self._limits = relay.limits

@@ -188,9 +188,9 @@ class Server(Host):
 
         return callback
 
-    def _persist(self, staged: int, ticket: int, now: int) -> None:
+    def _persist(self, staged: int, write_id: int, now: int) -> None:
         self.storage.make_durable(staged)
-        self.engine.persisted(ticket, now)
+        self.engine.persisted(write_id, now)
 
     def _run_job(self, job: BackgroundJob) -> None:
         try:
@@ -256,11 +256,11 @@ class Client(Host):
             session.on_deadline(now)
         self.finish_turn(session.flush(now), session.deadline())
         for address in session.probes():
-            self.network.probe(address, partial(self.on_refused, address))
+            self.network.probe(address, partial(self.on_connection_refused, address))
         for completion in session.take_completions():
             assert completion.call not in self.completions, "a call completed twice"
             self.completions[completion.call] = completion
 
-    def on_refused(self, address: Address) -> None:
-        self.session.on_refused(address, self.network.now)
+    def on_connection_refused(self, address: Address) -> None:
+        self.session.on_connection_refused(address, self.network.now)
         self.wake()

@@ -147,10 +147,12 @@ class VirtualNetwork(EventQueue):
             host.receive(data, source)
             host.turn()
 
-    def probe(self, address: Address, on_refused: Callable[[], None]) -> None:
-        """Call `on_refused` if nothing listens at `address`, as the kernel would report."""
+    def probe(self, address: Address, on_connection_refused: Callable[[], None]) -> None:
+        """Call `on_connection_refused` if nothing listens at `address`, as the kernel would
+        report.
+        """
         if address not in self.hosts:
-            self.after(_PROBE_US, on_refused)
+            self.after(_PROBE_US, on_connection_refused)
 
     def partition(self, side: list[Host], others: list[Host]) -> None:
         """Block both directions between two groups of hosts."""

@@ -145,17 +145,17 @@ class Feed:
         self._fetching: anyio.Event | None = None
         self._fetch_at = float("-inf")
 
-    async def after(self, place: HistoryPosition) -> _Batch | None:
+    async def after(self, position: HistoryPosition) -> _Batch | None:
         """Return the batch that follows a position, or None if it is no longer buffered."""
         batches = self._batches
-        while place >= self._watch.token.position:
+        while position >= self._watch.token.position:
             last = batches[-1] if batches else None
             await (self._fetch() if self._fetching is None else self._fetching.wait())
             if self.failure is not None:
                 return None  # Each stream then queries the cluster itself.
-            if batches and batches[-1] is not last and batches[-1].start == place:
+            if batches and batches[-1] is not last and batches[-1].start == position:
                 return batches[-1]
-        return next((each for each in batches if each.start <= place < each.end.position), None)
+        return next((each for each in batches if each.start <= position < each.end.position), None)
 
     async def _fetch(self) -> None:
         done = self._fetching = anyio.Event()

@@ -89,7 +89,7 @@ class IdentityProbe(_Message, frozen=True, tag=3):
 
 
 class IdentityConflict(_Message, frozen=True, tag=4):
-    """The reply to a `IdentityProbe`, from a process with the same server id.
+    """The reply to an `IdentityProbe`, from a process with the same server id.
 
     See `distinv.server.duplicate_identity` for which of the two processes stops.
     """
@@ -114,7 +114,7 @@ class ClusterProbe(_Message, frozen=True, tag=7):
 
 
 class ClusterProbeReply(_Message, frozen=True, tag=71):
-    """The reply to an `ClusterProbe`, sent only if the server's cluster has a leader."""
+    """The reply to a `ClusterProbe`, sent only if the server's cluster has a leader."""
 
     nonce: Number
     cluster_id: Number

@@ -364,9 +364,9 @@ class World(VirtualNetwork):
         self.misaddressed += destination not in self.hosts
         super().send(source, destination, data)
 
-    def probe(self, address: Address, on_refused: Callable[[], None]) -> None:
+    def probe(self, address: Address, on_connection_refused: Callable[[], None]) -> None:
         if self.refusing and not (address in self.hosts and self.hosts[address].alive):
-            on_refused()
+            on_connection_refused()
 
 
 __all__ = ["CLIENT_ADDRESS", "MILLISECOND", "SECOND", "VOID", "FakeServer", "Intercept", "World"]

@@ -293,7 +293,7 @@ def test_server_state_is_blank_until_bootstrap() -> None:
     cluster.on_step = note
     cluster.settle()
     assert standings == [
-        ServerState.BLANK,
+        ServerState.UNINITIALIZED,
         ServerState.FOLLOWER,
         ServerState.CANDIDATE,
         ServerState.LEADER,

@@ -141,9 +141,9 @@ def log_result(log: Log, session: int, number: int) -> object:
 
 def test_protocol_version_never_decreases() -> None:
     log = Log()
-    assert log.machine.agreement.protocol == 1
+    assert log.machine.cluster_settings.protocol == 1
     log.append(ClusterSettings(2), ClusterSettings(1))
-    assert log.machine.agreement.protocol == 2
+    assert log.machine.cluster_settings.protocol == 2
 
 
 def test_cluster_settings_from_a_later_release_stop_the_server() -> None:
@@ -163,10 +163,10 @@ def test_protocol_version_is_persisted_and_sets_the_schema_version(tmp_path: Pat
     log.machine.close()
     assert version_of(path) == 4
     reopened = StateMachine(str(path))
-    assert reopened.agreement == ClusterSettings(2)
+    assert reopened.cluster_settings == ClusterSettings(2)
     snapshot = reopened.snapshot_writer(tmp_path / "copy")()
     data = snapshot.read(0, snapshot.size_bytes)
-    assert StateMachine.from_snapshot(data, snapshot.head).agreement == ClusterSettings(2)
+    assert StateMachine.from_snapshot(data, snapshot.head).cluster_settings == ClusterSettings(2)
     snapshot.close()
     log.machine = reopened
     log.append(ClusterSettings(3))
@@ -185,5 +185,5 @@ def test_standalone_store_uses_the_newest_protocol(tmp_path: Path) -> None:
     with InventoryStore(tmp_path / "store.db") as store:
         with pytest.raises(Exception, match=r"There is no item 'A': create it"):
             store.ship({"A": 1})
-        assert store.machine.agreement.protocol == 3
+        assert store.machine.cluster_settings.protocol == 3
     assert version_of(tmp_path / "store.db") == SCHEMA_VERSION

@@ -122,7 +122,7 @@ async def test_unconfirmed_leave_raises_outcome_unknown(
             if each is not leader and each._engine.node.is_voter(each.node_id)
         )
         with monkeypatch.context() as patch:
-            patch.setattr(Leaving, "on_dismissed", lambda self, source: None)
+            patch.setattr(Leaving, "on_removed", lambda self, source: None)
             with pytest.raises(OutcomeUnknown, match="may have lost its vote"):
                 await leaver.leave(timeout=0.3)
             await eventually(lambda: not leader._engine.node.is_voter(leaver.node_id))

@@ -63,7 +63,7 @@ class Ledger:
     position: Position = ORIGIN
     seq: int = 0
     dropped_keys: tuple[bytes, ...] = ()
-    agreement: ClusterSettings = Factory(lambda: ClusterSettings(1))
+    cluster_settings: ClusterSettings = Factory(lambda: ClusterSettings(1))
     sessions: dict[int, Session] = Factory(dict)
 
     def has_lost(self, seq: int) -> bool:
@@ -169,7 +169,7 @@ class HandlerHarness:
         self.client_handler.view = situation
         self.client_handler.on_leadership(situation.serving)
 
-    def not_taken(
+    def not_appended(
         self, number: int, copy: int, reason: str, detail: str = ""
     ) -> RequestNotAppended:
         leader, address = (
@@ -195,7 +195,7 @@ def test_command_after_a_gap_is_rejected() -> None:
     harness.ask(1)
     harness.ask(3)
     assert harness.numbers() == [1]
-    assert harness.replies() == [harness.not_taken(3, 1, "gap", "expected 2")]
+    assert harness.replies() == [harness.not_appended(3, 1, "gap", "expected 2")]
 
 
 def test_reply_is_sent_once_to_the_latest_attempt() -> None:
@@ -230,8 +230,8 @@ def test_invalid_command_is_rejected_and_its_number_stays_free() -> None:
     harness.ask(1, body=b"nonsense")
     harness.ask(2)
     assert harness.replies() == [
-        harness.not_taken(1, 1, "invalid_request", "that is nonsense"),
-        harness.not_taken(2, 1, "gap", "expected 1"),
+        harness.not_appended(1, 1, "invalid_request", "that is nonsense"),
+        harness.not_appended(2, 1, "gap", "expected 1"),
     ]
     harness.ask(1, copy=2, body=b"")
     assert harness.numbers() == [1], "a cancellation can use the number"
@@ -241,7 +241,7 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
     harness = HandlerHarness()
     harness.ask(1, body=b"new")
     assert harness.replies() == [
-        harness.not_taken(
+        harness.not_appended(
             1,
             1,
             "version_mismatch",
@@ -252,7 +252,7 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
     assert harness.numbers() == []
     harness.client_handler.view = msgspec.structs.replace(SERVING, protocol=2)
     harness.ask(1, copy=2, body=b"new")
-    assert harness.replies() == [harness.not_taken(1, 2, "overloaded")], (
+    assert harness.replies() == [harness.not_appended(1, 2, "overloaded")], (
         "the settings are not applied yet"
     )
     assert harness.numbers() == []
@@ -260,7 +260,7 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
 
 def test_command_of_agreed_protocol_is_accepted_while_a_server_is_silent() -> None:
     harness = HandlerHarness()
-    harness.machine.agreement = ClusterSettings(2)
+    harness.machine.cluster_settings = ClusterSettings(2)
     harness.ask(1, body=b"new")
     assert harness.numbers() == [1]
 
@@ -298,7 +298,7 @@ def test_rejection_includes_reason_and_current_leader(
     harness.ask(1)
     harness.client_handler.on_open(TILL, OpenSession(8, "till", 3))
     first, second = harness.replies()
-    assert first == harness.not_taken(1, 1, reason)
+    assert first == harness.not_appended(1, 1, reason)
     assert (second.session, second.number, second.copy, second.reason) == (0, 8, 3, reason)
     assert harness.submitted() == []
 
@@ -368,7 +368,7 @@ def test_command_over_pending_limit_is_rejected() -> None:
     for number in (1, 2, 3):
         harness.ask(number)
     assert harness.numbers() == [1, 2]
-    assert harness.replies() == [harness.not_taken(3, 1, "overloaded")]
+    assert harness.replies() == [harness.not_appended(3, 1, "overloaded")]
     harness.ask(2, copy=2)
     assert harness.replies() == [], "command 2 is already in flight"
 
@@ -404,7 +404,7 @@ def test_retry_is_redirected_while_first_attempt_is_in_doubt() -> None:
     commands = harness.submitted()
     harness.become(FOLLOWING)
     harness.ask(1, copy=2)
-    assert harness.replies() == [harness.not_taken(1, 2, "not_leader")]
+    assert harness.replies() == [harness.not_appended(1, 2, "not_leader")]
     harness.apply(*commands)
     assert harness.replies() == [Reply(harness.session, 1, b"1 done")]
 
@@ -431,7 +431,7 @@ def test_only_the_log_declares_a_session_expired() -> None:
     (submitted,) = harness.submitted()
     assert harness.replies() == []
     harness.apply(submitted)
-    assert harness.replies() == [harness.not_taken(7, 1, "session_expired")]
+    assert harness.replies() == [harness.not_appended(7, 1, "session_expired")]
 
 
 def test_missing_command_of_unknown_session_is_accepted_after_gap() -> None:
@@ -445,7 +445,7 @@ def test_missing_command_of_unknown_session_is_accepted_after_gap() -> None:
     late = harness.submitted()
     harness.apply(OpenCommand(9, "till"))
     harness.apply(*late)
-    assert harness.replies() == [harness.not_taken(2, 1, "gap")]
+    assert harness.replies() == [harness.not_appended(2, 1, "gap")]
     harness.ask(1, copy=2)
     assert harness.numbers() == [1]
 
@@ -493,7 +493,7 @@ def test_session_is_closed_through_the_log() -> None:
     assert harness.replies() == [SessionEnded(harness.session)]
     harness.ask(1)
     harness.apply(*harness.submitted())
-    assert harness.replies() == [harness.not_taken(1, 1, "session_expired")]
+    assert harness.replies() == [harness.not_appended(1, 1, "session_expired")]
 
 
 # --- reads ------------------------------------------------------------------------------------

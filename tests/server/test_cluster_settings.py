@@ -51,7 +51,7 @@ class Leader:
 
 @define
 class Machine:
-    agreement: ClusterSettings = FIRST
+    cluster_settings: ClusterSettings = FIRST
 
 
 def ordered(proposer: SettingsProposer, machine: Machine) -> list[LogCommand]:
@@ -70,7 +70,7 @@ def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
         "the earlier proposal may have been lost"
     )
     assert proposer.settled_in == NO_BALLOT
-    leader.leader_ballot, machine.agreement = Ballot(3, 7), ClusterSettings(2)
+    leader.leader_ballot, machine.cluster_settings = Ballot(3, 7), ClusterSettings(2)
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == Ballot(3, 7)
 
@@ -84,7 +84,7 @@ def test_settings_stay_open_while_a_newer_protocol_is_possible() -> None:
 
 def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
     relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
-    proposer, machine = SettingsProposer(relay, Limits()), Mock(agreement=ClusterSettings(2))
+    proposer, machine = SettingsProposer(relay, Limits()), Mock(cluster_settings=ClusterSettings(2))
     drop = KeyDrop(b"gone")
     relay.may_change_settings = False
     assert proposer.prepend_settings([drop, OPEN], machine) == [OPEN]
@@ -95,7 +95,7 @@ def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
 def test_leader_omits_key_drop_after_version_gate_closes() -> None:
     proposer = SettingsProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
     assert proposer.prepend_settings(
-        [KeyDrop(b"gone"), OPEN], Mock(agreement=ClusterSettings(2))
+        [KeyDrop(b"gone"), OPEN], Mock(cluster_settings=ClusterSettings(2))
     ) == [OPEN]
 
 
@@ -125,7 +125,7 @@ def test_settings_entry_precedes_first_command() -> None:
         server.wake()
         network.run(100_000)
     assert batches(server) == [(ClusterSettings(3), OPEN), (OpenCommand(6, "till"),)]
-    assert server.engine.machine.agreement == ClusterSettings(3)
+    assert server.engine.machine.cluster_settings == ClusterSettings(3)
 
 
 def test_failed_settings_append_sends_no_reply() -> None:

@@ -45,9 +45,9 @@ class Process:
     def asks(self, other: Process, now: int, travel_us: int = 100) -> None:
         """Probe `other` and process its reply."""
         probe = self.duplicates.probe(now)
-        (answer, *_) = other.duplicates.on_claim(probe, HERE, now + travel_us)
+        (answer, *_) = other.duplicates.on_identity_probe(probe, HERE, now + travel_us)
         assert isinstance(answer, IdentityConflict)
-        self.duplicates.on_claimed(answer, THERE, now + 2 * travel_us)
+        self.duplicates.on_identity_conflict(answer, THERE, now + 2 * travel_us)
 
     @property
     def stops(self) -> bool:
@@ -127,7 +127,7 @@ def test_reply_with_unknown_nonce_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
     process.duplicates.probe(60 * SECOND)
     for nonce in range(100):
-        process.duplicates.on_claimed(
+        process.duplicates.on_identity_conflict(
             IdentityConflict(NODE, nonce, 2, 100 * SECOND), THERE, 61 * SECOND
         )
     assert not process.stops
@@ -137,7 +137,7 @@ def test_reply_with_unknown_nonce_is_ignored() -> None:
 def test_reply_about_another_id_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
     nonce = process.duplicates.probe(60 * SECOND).nonce
-    process.duplicates.on_claimed(
+    process.duplicates.on_identity_conflict(
         IdentityConflict(NODE + 1, nonce, 2, 100 * SECOND), THERE, 61 * SECOND
     )
     assert not process.stops
@@ -147,8 +147,8 @@ def test_process_ignores_its_own_probes_and_replies() -> None:
     """Its messages can come back through a broadcast or a replay."""
     process = Process(1, since=50 * SECOND)
     probe = process.duplicates.probe(60 * SECOND)
-    assert process.duplicates.on_claim(probe, HERE, 60 * SECOND) == []
-    process.duplicates.on_claimed(
+    assert process.duplicates.on_identity_probe(probe, HERE, 60 * SECOND) == []
+    process.duplicates.on_identity_conflict(
         IdentityConflict(NODE, probe.nonce, 1, 100 * SECOND), HERE, 60 * SECOND
     )
     assert not process.stops
@@ -157,13 +157,15 @@ def test_process_ignores_its_own_probes_and_replies() -> None:
 
 def test_probe_for_another_id_is_ignored() -> None:
     process = Process(1, since=0)
-    assert process.duplicates.on_claim(IdentityProbe(NODE + 1, 7, 2), THERE, SECOND) == []
+    assert process.duplicates.on_identity_probe(IdentityProbe(NODE + 1, 7, 2), THERE, SECOND) == []
 
 
 def test_probe_gets_a_reply_and_a_counter_probe() -> None:
     """The counter-probe lets both processes detect the duplicate."""
     process = Process(1, since=SECOND)
-    answer, probe = process.duplicates.on_claim(IdentityProbe(NODE, 7, 2), THERE, 3 * SECOND)
+    answer, probe = process.duplicates.on_identity_probe(
+        IdentityProbe(NODE, 7, 2), THERE, 3 * SECOND
+    )
     assert answer == IdentityConflict(NODE, 7, 1, 2 * SECOND)
     assert isinstance(probe, IdentityProbe)
     assert (probe.node, probe.boot) == (NODE, 1)
@@ -184,16 +186,25 @@ def test_every_reply_includes_a_probe_until_one_is_answered() -> None:
     elder, younger = Process(1, since=0), Process(2, since=None)
     now, pause_us = SECOND, Timing().notice_us
     for _ in range(2):
-        _, probe = elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now)
+        _, probe = elder.duplicates.on_identity_probe(younger.duplicates.probe(now), THERE, now)
         assert isinstance(probe, IdentityProbe)
-    answer, *_ = younger.duplicates.on_claim(probe, HERE, now)
+    answer, *_ = younger.duplicates.on_identity_probe(probe, HERE, now)
     assert isinstance(answer, IdentityConflict)
-    elder.duplicates.on_claimed(answer, THERE, now)
+    elder.duplicates.on_identity_conflict(answer, THERE, now)
     assert (
-        len(elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now + pause_us - 1))
+        len(
+            elder.duplicates.on_identity_probe(
+                younger.duplicates.probe(now), THERE, now + pause_us - 1
+            )
+        )
         == 1
     )
-    assert len(elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now + pause_us)) == 2
+    assert (
+        len(
+            elder.duplicates.on_identity_probe(younger.duplicates.probe(now), THERE, now + pause_us)
+        )
+        == 2
+    )
 
 
 def test_mutual_probing_terminates() -> None:
@@ -205,9 +216,9 @@ def test_mutual_probing_terminates() -> None:
         answers: list[IdentityProbe | IdentityConflict] = []
         for message in messages:
             if isinstance(message, IdentityConflict):
-                hearer.duplicates.on_claimed(message, source, 60 * SECOND)
+                hearer.duplicates.on_identity_conflict(message, source, 60 * SECOND)
             else:
-                answers += hearer.duplicates.on_claim(message, source, 60 * SECOND)
+                answers += hearer.duplicates.on_identity_probe(message, source, 60 * SECOND)
         messages = answers
     assert messages == []
     assert other.stops

@@ -52,7 +52,7 @@ def follower(cluster: VirtualCluster) -> Server:
 
 
 def agreed(cluster: VirtualCluster) -> int:
-    return cluster.leader.machine.agreement.protocol
+    return cluster.leader.machine.cluster_settings.protocol
 
 
 def test_new_operation_is_accepted_after_the_first_leader_died() -> None:
@@ -91,7 +91,7 @@ def test_new_operation_waits_for_a_voter_that_is_still_starting() -> None:
     cluster = VirtualCluster(3, late=1)
     leader = cluster.settle()
     call = cluster.till.submit(calls.put_item("mug"))
-    cluster.until(lambda: leader.engine.client_handler.not_taken)
+    cluster.until(lambda: leader.engine.client_handler.not_appended)
     cluster.servers[2].start()
     assert cluster.ends(call).error is None
 

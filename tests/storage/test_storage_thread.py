@@ -115,7 +115,7 @@ def test_empty_write_is_acknowledged(gated: GatedStorage, results: Results) -> N
 def test_idle_thread_checks_storage_health(
     gated: GatedStorage, results: Results, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(storage_thread, "_LOOK_EVERY_S", 0.001)
+    monkeypatch.setattr(storage_thread, "_POLL_INTERVAL_S", 0.001)
     thread = StorageThread(gated, results)
     gated.gone = True
     assert "taken out" in str(results.next())

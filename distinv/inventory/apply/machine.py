@@ -185,7 +185,7 @@ class StateMachine:
     def _load(self) -> None:
         database = self._database
         state = read_state(database)
-        self.agreement = ClusterSettings(state.protocol, state.limits)
+        self.cluster_settings = ClusterSettings(state.protocol, state.limits)
         """The protocol version and shared limits that the log has set."""
         limits = self._configured
         if state.protocol > 1:
@@ -330,18 +330,18 @@ class StateMachine:
         first = reservations.first() if reservations.deadlines else None
         return None if first is None else first.deadline_us
 
-    def _apply_settings(self, agreement: ClusterSettings, index: int) -> None:
+    def _apply_settings(self, settings: ClusterSettings, index: int) -> None:
         """Switch to a new protocol version and new limits. The version never decreases."""
-        if agreement.protocol > PROTOCOL_VERSIONS[1] or not are_known(agreement.limits):
+        if settings.protocol > PROTOCOL_VERSIONS[1] or not are_known(settings.limits):
             raise _upgrade_needed(index)
-        if agreement.protocol < self.agreement.protocol or agreement == self.agreement:
+        if settings.protocol < self.cluster_settings.protocol or settings == self.cluster_settings:
             return
-        earlier, self.agreement = self.agreement.protocol, agreement
-        self._execution.protocol = agreement.protocol
-        if with_shared_limits(self.limits, agreement.limits) != self.limits:
+        earlier, self.cluster_settings = self.cluster_settings.protocol, settings
+        self._execution.protocol = settings.protocol
+        if with_shared_limits(self.limits, settings.limits) != self.limits:
             self._write()
             self._load()  # Rebuild every component with the new limits.
-        if earlier < 2 <= agreement.protocol:
+        if earlier < 2 <= settings.protocol:
             self._execution.emit_pending_signals()
         self._sessions.shrink()
 
@@ -394,7 +394,9 @@ class StateMachine:
     def skip_numbers(self, now_us: int) -> None:
         """Skip all seqs and ids that the backup's cluster may have issued up to `now_us`."""
         limits = (
-            self.agreement.limits if self.agreement.protocol > 1 else encode_limits(self.limits)
+            self.cluster_settings.limits
+            if self.cluster_settings.protocol > 1
+            else encode_limits(self.limits)
         )
         with self._guard():
             self._changed = True
@@ -414,7 +416,7 @@ class StateMachine:
         if isinstance(command, OpenCommand):
             name = command.name[: self.limits.name_chars].replace("\0", "")
             session = stamp
-            if self.agreement.protocol >= UNIQUE_SESSIONS_SINCE:
+            if self.cluster_settings.protocol >= UNIQUE_SESSIONS_SINCE:
                 offset = stamp - session_id(entry.index, 0)
                 session = unique_session_id(entry.index, entry.hash, offset)
             session = self._sessions.open(command.nonce, name, stamp, self.time_us, session)
@@ -451,10 +453,10 @@ class StateMachine:
         sessions.record(session, kept)
         return Applied(session.id, number, 0, result, "result")
 
-    def _skip(self, command: SessionCommand, why: Skip, build_results: bool) -> Applied:
+    def _skip(self, command: SessionCommand, reason: Skip, build_results: bool) -> Applied:
         session, number = command.session, command.number
-        if why is not Skip.DUPLICATE:
-            return Applied(session, number, 0, b"", why.value)
+        if reason is not Skip.DUPLICATE:
+            return Applied(session, number, 0, b"", reason.value)
         result = (build_results and self.result(session, number)) or b""
         return Applied(session, number, 0, result, "result" if result else "dropped")
 
@@ -755,8 +757,8 @@ class StateMachine:
             tables.digest_sum.to_bytes(16, "big"),
             *self._voters,
             self._keys_recorded_from,
-            self.agreement.protocol,
-            self.agreement.limits,
+            self.cluster_settings.protocol,
+            self.cluster_settings.limits,
             keys.forgotten_to,
             tuple(self.revoked.items()),
             self.skips,

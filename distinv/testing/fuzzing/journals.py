@@ -77,8 +77,8 @@ def _written(*, compacted: bool) -> dict[str, bytes]:
 
     A compacted journal has first dropped its oldest segments, and later its whole log.
     """
-    with TemporaryDirectory() as place:
-        journal = Journal(Path(place), segment_bytes=_SEGMENT_BYTES)
+    with TemporaryDirectory() as directory:
+        journal = Journal(Path(directory), segment_bytes=_SEGMENT_BYTES)
         journal.recover()
         voters = VoterSet("shop", 7, ())
         journal.commit([IdentityRecord(NodeId(5), "shop"), BootstrapRecord(voters, (1, 2))])
@@ -99,7 +99,7 @@ def _written(*, compacted: bool) -> dict[str, bytes]:
                 journal.commit([BaseRecord(last, number, 1, ballot, voters)])
         journal.close()
         return {
-            path.name: path.read_bytes() for path in sorted((Path(place) / "journal").iterdir())
+            path.name: path.read_bytes() for path in sorted((Path(directory) / "journal").iterdir())
         }
 
 

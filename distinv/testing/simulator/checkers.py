@@ -169,8 +169,8 @@ class History:
         """Check that a fully caught-up store matches the reference model."""
 
         def page(name: str, after: object) -> object:
-            ask = getattr(query_builders, name)(after=after)
-            return ask.value(store.query(ask.encode()))
+            prepared = getattr(query_builders, name)(after=after)
+            return prepared.value(store.query(prepared.encode()))
 
         for name in ("list_items", "list_levels", "list_reservations"):
             found, expected = all_pages(partial(page, name)), self.model.query(name)

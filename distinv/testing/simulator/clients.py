@@ -228,10 +228,10 @@ class SimClient(Process):
         assert self.session is not None
         world = self.world
         now = self.now
-        what, ask = self._draw_query()
+        what, prepared = self._draw_query()
         linearizable = self.winding_up or self._random.random() < 0.8
         number = self.session.query(
-            ask.encode(), now, now + self._deadline_us, linearizable=linearizable
+            prepared.encode(), now, now + self._deadline_us, linearizable=linearizable
         )
         self._calls[number] = _QueryCall(what, world.history.observed, linearizable)
         return number
@@ -325,7 +325,7 @@ class SimClient(Process):
 
     def _refused(self, incarnation: int, address: tuple[str, int]) -> None:
         if incarnation == self._incarnation and self.session is not None:
-            self.session.on_refused(address, self.now)
+            self.session.on_connection_refused(address, self.now)
             self.wake(self.world.now)
 
     def _on_completion(self, completion: Completion) -> None:

@@ -23,7 +23,7 @@ class Disk:
         """Nominal sync time. Each sync takes between 0.5 and 3 times this long."""
         self._storage = MemoryStorage()
         self._incarnation = 0
-        self._synced: Callable[[int], None] = lambda ticket: None
+        self._synced: Callable[[int], None] = lambda write_id: None
         self._syncing = False
         self._staged: list[tuple[int, int]] = []
         """The (engine ticket, storage ticket) of each write that is not durable yet."""
@@ -55,7 +55,7 @@ class Disk:
         self._storage.crash()
 
     def recover(self, synced: Callable[[int], None]) -> Recovered:
-        """Recover the journal, or raise CorruptLog. `synced(ticket)` reports each later sync."""
+        """Recover the journal, or raise CorruptLog. `synced(write_id)` reports each later sync."""
         self._synced = synced
         return self._storage.recover()
 
@@ -73,12 +73,12 @@ class Disk:
         """Number of writes that are not durable yet."""
         return len(self._staged)
 
-    def write(self, ticket: int, records: tuple[Record, ...]) -> None:
+    def write(self, write_id: int, records: tuple[Record, ...]) -> None:
         """Start a write. If the disk is full, discard the write and raise StorageError."""
         if self._world.now < self.full_until:
             self._storage.fail("the disk is full")
             raise StorageError("the disk is full")
-        self._staged.append((ticket, self._storage.stage(records)))
+        self._staged.append((write_id, self._storage.stage(records)))
         if not self._syncing:
             self._start_sync()
 
@@ -105,19 +105,19 @@ class Disk:
 
     def _start_sync(self) -> None:
         self._syncing = True
-        ticket, stored = self._staged[-1]
+        write_id, stored = self._staged[-1]
         lasts = int(self.sync_us * self._random.uniform(0.5, 3.0))
-        self._world.after(lasts, self._end_sync, self._incarnation, ticket, stored)
+        self._world.after(lasts, self._end_sync, self._incarnation, write_id, stored)
 
-    def _end_sync(self, incarnation: int, ticket: int, stored: int) -> None:
+    def _end_sync(self, incarnation: int, write_id: int, stored: int) -> None:
         if incarnation != self._incarnation:
             return
         if self._world.now < self.stalled_until:
-            self._world.at(self.stalled_until, self._end_sync, incarnation, ticket, stored)
+            self._world.at(self.stalled_until, self._end_sync, incarnation, write_id, stored)
             return
         self._storage.make_durable(stored)
-        self._staged = [each for each in self._staged if each[0] > ticket]
+        self._staged = [each for each in self._staged if each[0] > write_id]
         self._syncing = False
         if self._staged:
             self._start_sync()
-        self._synced(ticket)
+        self._synced(write_id)

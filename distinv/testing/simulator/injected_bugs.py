@@ -73,8 +73,8 @@ def truncate_matching() -> AbstractContextManager[None]:
 def read_unconfirmed() -> AbstractContextManager[None]:
     """A leader serves reads without confirming that it is still the leader."""
 
-    def read(leader: Leader, ticket: int) -> None:
-        leader._node.emit(ReadReady((ticket,), leader._node.commit))
+    def read(leader: Leader, request_id: int) -> None:
+        leader._node.emit(ReadReady((request_id,), leader._node.commit))
 
     return _replaced(Leader, "read", read)
 
@@ -177,7 +177,7 @@ def clock_believed() -> AbstractContextManager[None]:
 def identity_check_ignored() -> AbstractContextManager[None]:
     """A server ignores the reply when it checks whether another process has its id."""
     return _replaced(
-        DuplicateIdentity, "on_claimed", lambda duplicates, claimed, address, now: None
+        DuplicateIdentity, "on_identity_conflict", lambda duplicates, claimed, address, now: None
     )
 
 

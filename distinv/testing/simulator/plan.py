@@ -90,8 +90,8 @@ class Plan:
     events: int
     """Maximum number of events in the fault phase.
 
-    This bounds the few runs that have far more events than `fault_generator.draw_pace` expects, such as
-    those whose election floods the network.
+    This bounds the few runs that have far more events than `fault_generator.draw_pace` expects,
+    such as those whose election floods the network.
     """
     late: tuple[int, ...]
     """Servers that start late, through an `Arrive` fault or in the liveness phase.

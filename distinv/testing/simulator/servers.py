@@ -458,8 +458,8 @@ class SimServer(Process):
         for data, source in arrived:
             engine.receive(data, source, now)
         if self._persisted:
-            ticket, self._persisted = self._persisted, 0
-            engine.persisted(ticket, now)
+            write_id, self._persisted = self._persisted, 0
+            engine.persisted(write_id, now)
         if self._due <= now:
             engine.on_deadline(now)
         # As in the real runtime, send messages and start the write before applying entries.
@@ -545,9 +545,9 @@ class SimServer(Process):
             self.engine.refused(peer, self.now)
             self.wake(self.world.now)
 
-    def _synced(self, ticket: int) -> None:
-        self._persisted = ticket
-        if self._crash_after is not None and ticket >= self._crash_after[0]:
+    def _synced(self, write_id: int) -> None:
+        self._persisted = write_id
+        if self._crash_after is not None and write_id >= self._crash_after[0]:
             soon = self.random.randrange(100, 2_000)
             self.world.after(soon, self._crash_in_trap, self._incarnation, self._crash_after[1])
             self._crash_after = None

@@ -133,10 +133,10 @@ class Outcome:
         settings, *faults = self.plan.describe()
         return [
             settings,
-            *(line + self._why_not_injected(number) for number, line in enumerate(faults)),
+            *(line + self._injection_problem(number) for number, line in enumerate(faults)),
         ]
 
-    def _why_not_injected(self, number: int) -> str:
+    def _injection_problem(self, number: int) -> str:
         if number in self.struck:
             return ""
         if number in self.missed:
@@ -193,7 +193,7 @@ class Simulation:
         self.copies: list[SimServer] = []
         """Additional servers that run on a copy of another server's disk."""
         self.world.history.leaders_protocols = lambda: [
-            server.engine.machine.agreement.protocol
+            server.engine.machine.cluster_settings.protocol
             for server in (*self.servers, *self.copies)
             if server.engine is not None and server.leads
         ]
