@@ -108,7 +108,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "a server returns with an empty disk under its old id": (
         "core/test_pitfalls_voters.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
-        "runtime/test_cluster_pitfalls.py::test_server_with_an_empty_disk_cannot_use_its_old_vote",
+        "runtime/test_cluster_pitfalls.py::test_server_with_wiped_disk_returns_under_a_new_id",
         "core/test_bootstrap.py::test_server_is_not_identified_until_its_id_is_durable",
     ),
     "results recorded on the leader only, at receipt, outside snapshots, or expired by a local "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from importlib import import_module
+from pkgutil import resolve_name
 
 import pytest
 from documents import DOCS
@@ -23,8 +23,4 @@ def test_api_reference_lists_over_60_names() -> None:
 
 @pytest.mark.parametrize("name", names())
 def test_documented_name_can_be_imported(name: str) -> None:
-    module, _, last = name.rpartition(".")
-    try:
-        import_module(name)
-    except ModuleNotFoundError:
-        assert hasattr(import_module(module), last), name
+    assert resolve_name(name) is not None
