@@ -62,7 +62,8 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
 def test_call_table_covers_every_public_method() -> None:
     public = inspect.getmembers(InventoryClient, inspect.isfunction)
     send_nothing = "counters", "open", "aclose"
-    assert sorted([*CALLS, *send_nothing]) == [
+    deprecated = "dismiss_server"
+    assert sorted([*CALLS, *send_nothing, deprecated]) == [
         name for name, _ in public if not name.startswith("_")
     ]
 

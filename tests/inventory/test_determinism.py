@@ -35,8 +35,9 @@ for step in range(30):
     send(step % 3, calls.adjust([Line(sku, 1, "back") for sku in some]))
     if step % 10 == 9:
         log.machine.flush()
-for ask in (asks.list_levels(), asks.list_items(), asks.ledger(sku="sku-7"), asks.digest()):
-    digest.update(log.machine.query(ask.encode()))
+lists = query_builders.list_levels(), query_builders.list_items()
+for query in (*lists, query_builders.ledger(sku="sku-7"), query_builders.digest()):
+    digest.update(log.machine.query(query.encode()))
 print(digest.hexdigest(), log.machine.state_digest(), log.machine.seq)
 """
 

@@ -60,6 +60,7 @@ async def run(method: Callable[..., Any], **arguments: Any) -> None:
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize("owner", OWNERS)
+@pytest.mark.filterwarnings("ignore:InventoryClient.dismiss_server is deprecated")
 async def test_every_method_rejects_an_unknown_keyword(owner: str, anyio_backend: str) -> None:
     methods = methods_of(OWNERS[owner]())
     expected = LiveReads if "live" in owner else calls if owner == "calls" else AsyncInventory

@@ -55,7 +55,9 @@ async def test_killed_server_process_restarts_and_catches_up(
 
 async def test_server_process_startup_failure_includes_its_error() -> None:
     servers = ServerProcesses(1, election="coin")
-    with pytest.raises(ServerFailed, match="server-1 ended with status 2: distinv: there is no"):
+    with pytest.raises(
+        ServerFailed, match="server-1 ended with status 2: distinv: unknown election"
+    ):
         await servers.__aenter__()
     assert not servers.running
 

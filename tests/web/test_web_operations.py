@@ -19,6 +19,7 @@ def test_every_client_method_has_a_route():
     methods = {name for name, _ in inspect.getmembers(InventoryClient, inspect.isfunction)}
     missing = {name for name in methods if name[0] != "_"} - {each.name for each in app.OPERATIONS}
     under_other_names = {"hold", "iter_levels", "resolve", "status", "counters", "check_commits"}
+    under_other_names.add("decommission_server")  # Its released operation id is `dismiss_server`.
     assert missing == under_other_names | {"add_key", "use_key", "drop_key", "open", "aclose"}
 
 
