@@ -53,6 +53,15 @@ def test_deprecated_aliases_leave_lazy_names_working(module: ModuleType) -> None
     assert dir(module) == ["Article", "lazy"]
 
 
+@pytest.mark.parametrize("module", ["distinv.multicast.api", "distinv.runtime.observers"])
+def test_star_import_gets_old_and_new_names(module: str) -> None:
+    """The second module has an `__all__`, and the first does not."""
+    namespace: dict[str, object] = {}
+    with pytest.warns(DeprecationWarning, match="is deprecated"):
+        exec(f"from {module} import *", namespace)
+    assert namespace["Tell"] is namespace["LogMessage"]
+
+
 # --- members of classes -------------------------------------------------------------------------
 
 

@@ -70,7 +70,7 @@ _MISSING = object()
 
 def names_in(module: ModuleType) -> list[str]:
     """Return the module's `__all__`, or else the names that it defines itself."""
-    if hasattr(module, "__all__"):
+    if "__all__" in vars(module):
         return sorted(module.__all__)
     table = symtable.symtable(inspect.getsource(module), module.__name__, "exec")
     return sorted(

@@ -45,13 +45,15 @@ def deprecated_aliases(
             _warn(f"{module}.{name}", aliases[name])
             source, _, new_name = aliases[name].rpartition(".")
             return getattr(import_module(source or module), new_name)
+        if name == "__all__":  # `import *` falls back to the namespace, which lacks the aliases.
+            return [each for each in (*namespace, *aliases) if not each.startswith("_")]
         if get_other is None:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         return get_other(name)
 
     namespace.update(__getattr__=get, __dir__=lambda: sorted({*list_others(), *aliases}))
-    if moved:
-        namespace["__all__"] = sorted(moved)  # for `from module import *`
+    if moved or "__all__" in namespace:
+        namespace["__all__"] = sorted({*namespace.get("__all__", ()), *aliases})
 
 
 def renamed_members(**names: str) -> Callable[[_Class], _Class]:
