@@ -29,7 +29,7 @@ _RIGHT_BIT = {kind: bit_of(kind.right) for kind in OPERATION_SINCE}
 
 
 def check_right(command: Command, claims: Claims) -> str:
-    """Return a message naming the right that the command lacks, or "" if it is allowed."""
+    """Return a message naming a right that the credential lacks for a command, or "" if none."""
     for operation in command.operations:
         if not claims.rights & _RIGHT_BIT[type(operation)]:
             return claims.lacks(operation.right)
@@ -58,7 +58,7 @@ def _wrong_location(claims: Claims, location: str | None, can_be_named: bool) ->
 
 
 def check_read(query: Query, claims: Claims, session_name: Callable[[int], str | None]) -> str:
-    """Return a message naming the right that the query lacks, or "" if it is allowed.
+    """Return a message naming the right that the credential lacks for a query, or "" if none.
 
     A client may always query the outcome of its own commands.
     """
@@ -94,6 +94,6 @@ def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]
                 return (None,) if target.seq > seq else ()
             return [line.location for effect in record.effects for line in effect.lines]
         case ItemEntry() | LocationEntry():
-            return ()  # Catalogue entries do not belong to a location.
+            return ()  # Catalog entries do not belong to a location.
         case _:
             assert_never(target)

@@ -33,9 +33,7 @@ class Backlog:
     """Reason why acknowledged commands may be missing even after applying these entries."""
 
     def apply_to(self, copy: Path) -> None:
-        """Apply the entries to a store copy taken after the backlog was read. Raises
-        StorageError.
-        """
+        """Apply the entries to a store copy made after reading them. Raises StorageError."""
         if not self.entries:
             return
         with closing(StateMachine(str(copy))) as machine:

@@ -405,8 +405,8 @@ class Cluster:
             called_off = isinstance(node.role, Leader) and not node.role.transferring
             return called_off or driver.ended.is_set() or node.leader not in (None, node.self_id)
 
-        # This matches `HandOver.patience_us`: one period for queued entries and one for the
-        # promises.
+        # Like `LeadershipTransfer.timeout_us`, allow one period for the queued entries and one for
+        # the promises.
         timeout_us = 2 * node.with_writes_us(self._config.timing.transfer_us, 4)
         with anyio.move_on_after(timeout_us / SECOND):
             await driver.wait_until(settled)

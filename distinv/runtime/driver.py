@@ -345,7 +345,7 @@ class Driver:
             snapshots.discard()
             backoff_s = engine.snapshot_rejected(monotonic_us()) // SECOND
             self._observer_group.log(
-                f"cannot use the received snapshot: {error} Retrying in {backoff_s} s",
+                f"cannot use the received snapshot: {error}; retrying in {backoff_s} s",
                 "warning",
             )
         else:

@@ -40,7 +40,7 @@ async def restore_to_log(
 ) -> BackupInfo:
     """Create the shared log `log` from a backup or from the file of an `InventoryStore`.
 
-    For `keep_numbers`, see `rescue.restore`.
+    For `keep_numbers`, see `backup.restore`.
 
     Raises:
         ConfigError: The log already exists, or the backup does not.

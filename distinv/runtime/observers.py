@@ -1,8 +1,8 @@
 """Server events, and their delivery to the `distinv` logger and to observer plugins.
 
 Observers are created once at startup. After each turn that produced events, every observer receives
-them as one batch of `LogMessage` (a log message), `LeaderChanged` and the classes below. If an
-observer raises an exception, the error is logged and the observer is disabled.
+them as one batch of `LogMessage`, `LeaderChanged` and the classes below. If an observer raises an
+exception, the error is logged and the observer is disabled.
 """
 
 from __future__ import annotations

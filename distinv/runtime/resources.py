@@ -71,9 +71,7 @@ class KeepsStore:
     _store: Snapshot | None = None
 
     def keep_store(self, machine: StateMachine) -> None:
-        """Keep a snapshot of `machine`. Raises StorageError if it is closed or has no voters
-        yet.
-        """
+        """Keep a snapshot of `machine`. Raises StorageError if it is closed or has no voters."""
         self._store = machine.snapshot_writer(Path())()
 
     def open_store(self, snapshots: Snapshots) -> StateMachine | None:

@@ -56,9 +56,7 @@ class Snapshots(SnapshotSink, Protocol):
         ...
 
     def continues(self, machine: StateMachine) -> bool:
-        """Return whether the verified snapshot contains the last command that `machine`
-        accepted.
-        """
+        """Return whether the verified snapshot has the last command that `machine` accepted."""
         ...
 
     def install(self, head: SnapshotHead) -> StateMachine:
@@ -222,7 +220,7 @@ class MemorySnapshots:
     def install(self, head: SnapshotHead) -> StateMachine:
         found, self._found = self._found, None
         if found is None:
-            raise StorageError("The snapshot has not been verified.")
+            raise StorageError("the snapshot has not been verified")
         self.discard()
         self._installed = head
         return found

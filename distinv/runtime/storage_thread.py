@@ -41,7 +41,7 @@ class Committer(Protocol):
 class StorageThread:
     """Runs the commits of a recovered `storage` in order, in a thread.
 
-    The thread calls `done` with the highest durable ticket. After a failure, it calls `done` one
+    The thread calls `done` with the highest durable write id. After a failure, it calls `done` one
     last time with the error. `done` must not block or raise.
     """
 
@@ -58,7 +58,7 @@ class StorageThread:
         self._thread.start()
 
     def submit(self, write_id: int, records: Sequence[Record]) -> None:
-        """Queue `records` after all earlier writes, without blocking. Tickets must increase.
+        """Queue `records` after all earlier writes, without blocking. Write ids must increase.
 
         After a failure or `close`, the write is ignored and `done` is not called.
         """
@@ -149,9 +149,7 @@ def _as_failure(error: Exception) -> StorageError:
 
 
 _FAST_COMMIT_S = 0.003
-"""Maximum time to block for a commit. An SSD needs a few percent of it; the rest allows for a busy
-CPU.
-"""
+"""Maximum time to block for a commit. An SSD needs far less, but the CPU may be busy."""
 _NONBLOCKING_WRITES = 10
 """Number of writes that the loop does not block for after a slow commit."""
 
@@ -161,7 +159,7 @@ class CommitSignal:
 
     def __init__(self) -> None:
         self.outcomes: deque[int | StorageError] = deque()
-        """Tickets of finished commits, and errors, in order. Both threads use it."""
+        """Write ids of finished commits, and errors, in order. Shared by both threads."""
         self._near, self._far = socket.socketpair()
         self._near.setblocking(False)
         self._far.setblocking(False)

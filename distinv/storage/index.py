@@ -97,7 +97,7 @@ class _Plan:
     added: list[Position] = field(factory=list)
 
     def take(self, record: Record) -> None:
-        """Apply a record to the plan. Raises MisfitError if it is inconsistent with the log."""
+        """Apply a record to the plan, or raise InconsistentRecordError."""
         if isinstance(record, EntryRecord):
             self.last = _position_after(self.last, record.entry)
             self.added.append(self.last)
@@ -218,7 +218,7 @@ class JournalState:
     ) -> list[Position]:
         """Validate `records` without applying them, and return the end of the log after each one.
 
-        `position_at` returns the position of an existing entry. Raises MisfitError.
+        `position_at` returns the position of an existing entry. Raises InconsistentRecordError.
         """
         plan = _Plan(position_at, self.base, self.origin, self.last, self.node, self.last.index)
         ends: list[Position] = []

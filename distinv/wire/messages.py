@@ -77,9 +77,7 @@ class Beacon(_Message, frozen=True, tag=2):
 
 
 class IdentityProbe(_Message, frozen=True, tag=3):
-    """An identity check. Any other process that runs under the id `node` replies with
-    `IdentityConflict`.
-    """
+    """An identity check. Any other process with the id `node` replies with `IdentityConflict`."""
 
     node: Number
     nonce: Number

@@ -189,7 +189,7 @@ class Execution:
         """Emit the pending threshold signals of all items after the SKU `last`.
 
         Like expiries, these signals get their own rows after the last command. Under protocol 1, a
-        command signalled only the first thousand items, and the others were signalled when their
+        command signaled only the first thousand items, and the others were signaled when their
         stock next changed.
         """
         more = True

@@ -122,9 +122,7 @@ class Applied(NamedTuple):
     result: bytes
     """The encoded outcome, or empty if there is none or it is no longer stored."""
     kind: str
-    """One of opened, result, expired, gap, closed and dropped (a duplicate whose result is
-    gone).
-    """
+    """One of opened, result, expired, gap, closed or dropped (a duplicate with no result)."""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -169,9 +167,7 @@ class StateMachine:
         """The last computed digest, which stays valid until the next command."""
         self._file = None if path == MEMORY else StoreFile(path)
         self._durable_file = self._file if durable else None
-        """The file, if a flush promises durability and must therefore check that it still
-        exists.
-        """
+        """The file of a durable store, whose path each flush checks; otherwise None."""
         try:
             self._database = open_database(path, durable=durable)
             if self._file is not None:
@@ -191,8 +187,7 @@ class StateMachine:
         if state.protocol > 1:
             limits = with_shared_limits(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
-        """The limits in force. Shared limits come from the log once it contains an
-        `ClusterSettings`.
+        """The limits in force. Once the log has `ClusterSettings`, they set the shared limits.
 
         Default limits are the very `LIMITS` object used to validate incoming commands, so that a
         lookup in the decode cache does not have to compare sixty numbers.
@@ -558,7 +553,7 @@ class StateMachine:
         return self._reader
 
     def digest(self) -> Digest:
-        """Return the inventory digest by reading all levels. Use `digest_reader` if large."""
+        """Compute the inventory digest from all levels. For a large store, use `digest_reader`."""
         with self._guard():
             if self._digest is None or self._digest.seq != self.seq:
                 self._tables.write()
@@ -605,7 +600,7 @@ class StateMachine:
     def state_digest(self) -> str:
         """Return the 32 hex digits that servers compare at the same log position.
 
-        The digest covers the catalogue, levels, sessions, keys and the position. It omits the
+        The digest covers the catalog, levels, sessions, keys and the position. It omits the
         voters: nothing is computed from them, the position's hash already covers them, and a file
         or server that predates their storage still has the same stock.
         """

@@ -1,4 +1,4 @@
-"""Stock and catalogue operations. Each one runs all its checks before making any change.
+"""Stock and catalog operations. Each one runs all its checks before making any change.
 
 Reservation operations are in `holds`, and stocktake operations are in `stocktake`.
 """
@@ -110,7 +110,7 @@ def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> Operatio
     )
 
 
-# --- catalogue --------------------------------------------------------------------------------
+# --- catalog ----------------------------------------------------------------------------------
 
 
 @applies(PutItem)

@@ -86,9 +86,7 @@ class Transaction(msgspec.Struct):
         item: ItemRow | None = None,
         location: LocationRow | None = None,
     ) -> None:
-        """Record an operation's effect, and apply its validated shifts with one ledger line
-        each.
-        """
+        """Record an operation's effect, and apply its validated shifts (one ledger line each)."""
         lines: Sequence[LedgerRow] = ()
         if shifts:
             if self.undoable:

@@ -165,7 +165,7 @@ def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[st
         " WHERE l.on_hand > 0 AND (i.sku IS NULL OR p.name IS NULL)"
     )
     for sku, location in stray:
-        yield f"{sku!r} has stock at {location!r}, but the item or location is not in the catalogue"
+        yield f"{sku!r} has stock at {location!r}, but the item or location is not in the catalog"
 
 
 def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
@@ -240,7 +240,7 @@ def _reference_problems(database: sqlite3.Connection) -> Iterator[str]:
 
 
 def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:
-    """Check the index of former units, which must be complete from its first row (protocol 3)."""
+    """Check the index of former units, which has no gaps after protocol 3 adds its first row."""
     rows = "SELECT reference, seq FROM ledger_references WHERE typeof(reference) = 'blob'"
     found = set(database.execute(rows))
     first = min([seq for _, seq in found], default=COUNT_MAX)

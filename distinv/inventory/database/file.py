@@ -213,9 +213,9 @@ def _reading(database: sqlite3.Connection) -> Iterator[None]:
 
     SQLite up to 3.51.2 corrupts the file if a commit resets the log just after a checkpoint has
     read the log's length and found nothing to copy. The checkpoint then copies frames that do not
-    exist, and later skips frames that do (sqlite.org/wal.html, "The WAL-Reset Bug"). A read
-    transaction prevents one half of this race. If it needs the log, no commit can reset the log. If
-    it needs only the database file, no checkpoint can write to that file.
+    exist, and later skips frames that do (sqlite.org/wal.html, "The WAL-Reset Bug"). Any read
+    transaction prevents this race. If it needs the log, no commit can reset the log. If it needs
+    only the database file, no checkpoint can write to that file.
 
     SQLite's automatic checkpoints are safe without this. They run either on the only writing
     connection, after a commit, or when the last connection closes and no other can open the file.

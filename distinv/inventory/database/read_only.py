@@ -23,7 +23,7 @@ from distinv.inventory.database.schema import open_reader
 T = TypeVar("T")
 
 _TRIES = 3
-"""Attempts at reading. A server that starts or stops changes how the store must be opened, once."""
+"""Number of read attempts. A server that starts or stops during a read causes only one retry."""
 _ACCESS_ERRORS = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM)
 """SQLite error codes for missing permissions. They do not indicate damaged data."""
 _Identity: TypeAlias = tuple[bool, int, int, int]

@@ -32,9 +32,7 @@ SCHEMA_VERSION = 5
 - 5: Same tables, written under protocol 3.
 """
 TABLES_VERSION = 3
-"""Schema version until the first `ClusterSettings` is applied, so earlier releases can open the
-store.
-"""
+"""Schema version until `ClusterSettings` are first applied. Earlier releases can open it."""
 SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
 """Schema version for each protocol, so that releases without that protocol reject the file."""
 OLDEST_READ = 1

@@ -1,7 +1,7 @@
 """Snapshots: copies of the whole store at one position, for servers that lack the log.
 
 A snapshot is a SQLite file like the store's own, without a write-ahead log. It contains the
-catalogue, levels, ledger, keys, sessions with their results, the log position and the voters in
+catalog, levels, ledger, keys, sessions with their results, the log position and the voters in
 force there. It is made from committed data while commands continue to be applied.
 
 A snapshot from another server is trusted only after full verification of its size, hash, file

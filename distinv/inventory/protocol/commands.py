@@ -92,9 +92,7 @@ class Kind(IntEnum):
     REVERSE = 20
     SET_THRESHOLDS = 21
     LOW_STOCK = 22
-    """Threshold signal, like the next two kinds. It is caused by the preceding effects in the
-    row.
-    """
+    """A threshold signal caused by earlier effects in the same row, as are the next two kinds."""
     OUT_OF_STOCK = 23
     BACK_IN_STOCK = 24
     KEY = 25
@@ -106,7 +104,7 @@ class Kind(IntEnum):
 
 @operation(since=1, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
 class PutItem(BaseOperation, frozen=True, tag=1):
-    """Create or update a catalogue entry. Fields that are None keep their current value."""
+    """Create or update a catalog entry. Fields that are None keep their current value."""
 
     sku: str
     name: str | None = None

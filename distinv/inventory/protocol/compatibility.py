@@ -66,7 +66,7 @@ def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[E
                 about = replace(about, reason=DEFAULT_REASONS.get(effect.kind, "other"))
             result.append(Effect(kind, about, effect.lines, None, None, effect.subject))
             about = NO_METADATA
-        # Clients look for catalogue changes only in effects that have no lines.
+        # Clients look for catalog changes only in effects that have no lines.
         if effect.item is not None:
             result.append(Effect(Kind.PUT_ITEM, about, (), effect.item, None))
         if effect.location is not None:

@@ -39,7 +39,7 @@ class Stock(msgspec.Struct, frozen=True):
 
 
 class ItemEntry(msgspec.Struct, frozen=True):
-    """The catalogue entry of a SKU."""
+    """The catalog entry of a SKU."""
 
     sku: str
     may_create: bool = False

@@ -186,7 +186,7 @@ class CodedRejection(ArrayStruct, frozen=True, tag=5):
     time_us: int
     code: str
     reason: int
-    """A `refusals.Reason`, or a reason code from a later release."""
+    """A `rejections.Reason`, or a reason code from a later release."""
     values: tuple[Value, ...]
     detail: Detail | None = None
     operation: int = 0

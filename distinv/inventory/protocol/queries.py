@@ -235,7 +235,7 @@ class HistoryQuery(BaseQuery, frozen=True, tag=13):
 
 @query(right="read", routing=QueryRouting.MERGED)
 class UnknownNamesQuery(BaseQuery, frozen=True, tag=14):
-    """Find the SKUs and locations that are missing from the catalogue or are discontinued."""
+    """Find the SKUs and locations that are missing from the catalog or are discontinued."""
 
     skus: tuple[str, ...]
     locations: tuple[str, ...]

@@ -379,7 +379,7 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     HistoryQuery: Reader.history,
     UnknownNamesQuery: Reader.unknown,
 }
-require_all(QUERIES, _HANDLERS, "add a method to Reader and to _ANSWERS in state/reading.py")
+require_all(QUERIES, _HANDLERS, "add a method to Reader and to _HANDLERS in state/reading.py")
 
 NUMBER_MAX = 2**63 - 1
 
