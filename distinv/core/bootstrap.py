@@ -1,8 +1,8 @@
 """Cluster bootstrap: how uninitialized servers form a cluster without any configuration.
 
 A proposal consists of a cluster id and a voter set, and becomes the first entry of the log. Each
-server durably accepts at most one proposal, and durably and permanently rejects every other
-proposal that it is offered. The cluster exists as soon as a majority of the proposed set has
+server durably accepts at most one proposal at a time, and durably and permanently rejects every
+other proposal that it is offered. The cluster exists once a majority of the proposed set has
 accepted, regardless of which server notices first, so any acceptor can finish the work of a
 proposer that crashed. A server abandons an accepted proposal only when so many of the proposed
 voters have permanently rejected it that it can never win.
@@ -131,18 +131,14 @@ class Bootstrap:
         self._propose_at = now + self._step_us
         """Time of the next attempt to propose, or of the next step of the discovery window."""
         self._abandoned = 0
-        """Number of proposals abandoned since another server last started to list this server in
-        its beacons.
-        """
+        """Number of proposals abandoned since a peer last began listing this server."""
         self._backoff_until = now
-        """End of the backoff. Rejected proposals are stored permanently, and their number is
-        limited.
-        """
+        """End of the backoff, which conserves the bounded list of rejected proposals."""
         self._offer_at = now
         self._waiting_logged_at = 0
         self._alarm_at = now
 
-    # --- state visible to other servers -------------------------------------------------------
+    # --- public state -------------------------------------------------------------------------
 
     @property
     def cluster_id(self) -> int:
@@ -388,9 +384,7 @@ class Bootstrap:
         ]
 
     def _warn_if_stuck(self, now: int) -> list[BootstrapAction]:
-        """Warn the operator if bootstrap seems stuck, since only a person can tell whether waiting
-        will help.
-        """
+        """Log a warning if bootstrap seems stuck; only an operator can resolve that."""
         waited_us = now - self._last_contact_at
         full = self.accepted is None and not self._existing
         if now < self._alarm_at or not (full or waited_us > self._timing.link_idle_us):
@@ -443,9 +437,7 @@ class Bootstrap:
         return len(self._rejected) >= self._limits.bootstrap_rejections_max
 
     def _abandon(self, accepted: VoterSet, now: int) -> list[BootstrapAction]:
-        """Abandon and reject the accepted proposal, which can no longer win, so that another can be
-        accepted.
-        """
+        """Reject the accepted proposal, which can no longer win, freeing this server."""
         self._rejected.append(accepted.cluster_id)
         self.accepted = None
         self._accepted_durable = False

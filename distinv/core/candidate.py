@@ -119,9 +119,7 @@ class Candidate:
                 self._give_up(f"{self._node.name_of(source)} is still in contact with a leader")
 
     def _plausible(self, ballot: Ballot) -> Ballot:
-        """Return a ballot reported by a peer, or the highest known ballot if the reported term is
-        implausibly high.
-        """
+        """Return a peer's ballot, or the highest known one if its term is implausible."""
         return ballot if ballot.term <= self._highest.term + TERM_JUMP_MAX else self._highest
 
     # --- prepare ------------------------------------------------------------------------------
@@ -186,9 +184,7 @@ class Candidate:
                 self._count_promises()
 
     def _count_promises(self) -> None:
-        """Lead or synchronize once the promises form a quorum of the voter sets in the most
-        up-to-date log.
-        """
+        """Proceed once the promises form a quorum of the most up-to-date log's voters."""
         node = self._node
         if node.self_id not in self._promises:
             return  # Our own promise is not durable yet.
@@ -385,9 +381,7 @@ class Candidate:
             self._retry_at += node.timing.retry_us
 
     def _send_heartbeats(self) -> None:
-        """Send heartbeats, so that no other server starts an election while the pull makes
-        progress.
-        """
+        """Send heartbeats, so that no other election starts while the pull progresses."""
         node = self._node
         self._heartbeat_at = node.now + node.timing.heartbeat_us
         for peer in node.other_voters():

@@ -32,9 +32,7 @@ minute late.
 
 
 class WallClock:
-    """Offset of the wall clock from the process's monotonic clock, with short-lived jumps filtered
-    out.
-    """
+    """The wall clock's offset from the monotonic clock, ignoring short-lived jumps."""
 
     __slots__ = ("_jumped_at", "_known", "_skew_us", "_slept_us", "offset_us", "raw_us")
 
@@ -44,9 +42,7 @@ class WallClock:
         self.offset_us = 0
         """The accepted offset."""
         self.raw_us = 0
-        """The machine's actual offset, which differs from `offset_us` while a jump is not accepted
-        yet.
-        """
+        """The actual offset, which differs from `offset_us` until a jump is accepted."""
         self._known = False
         """Whether the clock has been read. The first reading is always accepted, for lack of
         anything to compare it with.
@@ -56,8 +52,7 @@ class WallClock:
         self._slept_us = 0
 
     def read(self, offset_us: int, now: int, slept_us: int = 0) -> bool:
-        """Record that the wall clock reads `now + offset_us`, and return whether it has just
-        jumped.
+        """Record a wall-clock reading of `now + offset_us`; return whether it jumped.
 
         `slept_us` is the total time for which the machine has been suspended. The monotonic clock
         stops during a suspension, so the resulting change of the offset is not a jump.
@@ -123,9 +118,7 @@ class LogTime:
         )
 
     def when(self, time_us: int) -> int:
-        """Return the monotonic time at which log time reaches `time_us`. The log must already have
-        a timestamp.
-        """
+        """Return the monotonic time at which log time, once started, reaches `time_us`."""
         return self._seen_at - (self._time_us - time_us) * _RATE_DENOMINATOR // _RATE_NUMERATOR
 
 
@@ -135,9 +128,7 @@ class Clocks:
         self._max_skew_us = max_skew_us
         self.own = WallClock(max_skew_us)
         self.own_offset_us = 0
-        """Accepted offset of the local wall clock; a jump is included only once it has
-        persisted.
-        """
+        """Accepted offset of the local wall clock (see `WallClock`)."""
         self._offsets: dict[NodeId, int] = {self_id: 0}
         """Offset of each server's wall clock from this process's monotonic clock."""
 
@@ -148,9 +139,7 @@ class Clocks:
         return jumped
 
     def begin(self) -> None:
-        """Forget the peers' clocks at the start of a campaign, because the readings may be
-        stale.
-        """
+        """Forget the peers' clock readings, which may be stale when a campaign starts."""
         self._offsets = {self._self_id: self.own_offset_us}
 
     def observe(self, node: NodeId, clock_us: int, now: int) -> None:
@@ -158,9 +147,7 @@ class Clocks:
         self._offsets[node] = clock_us - now
 
     def forget(self, node: NodeId) -> None:
-        """Forget the clock of a dropped learner. Learners come and go with new ids, so readings
-        would accumulate.
-        """
+        """Forget a dropped learner's clock, so that readings do not accumulate."""
         self._offsets.pop(node, None)
 
     def differing(self, sets: VoterSets) -> tuple[NodeId, ...]:
@@ -170,9 +157,7 @@ class Clocks:
         return tuple(sorted([node for node in far if any(node in voters for voters in sets)]))
 
     def outvoted(self, sets: VoterSets) -> bool:
-        """Return whether a majority of all voters disagrees with the local clock, which must then
-        be wrong.
-        """
+        """Return whether a majority of all voters disagrees with the local clock."""
         differing = self.differing(sets)
         return any(
             sum(node in differing for node in voters) >= majority(len(voters)) for voters in sets

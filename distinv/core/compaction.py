@@ -9,9 +9,7 @@ from distinv.core.replica import Replica
 
 
 def on_store_durable(node: Replica, event: StoreDurable) -> None:
-    """Drop the entries that are durable in the store, except for recent entries that peers may
-    still need.
-    """
+    """Drop the entries that are durable in the store, except recent ones kept for peers."""
     if node.compact(event.index):
         node.refresh_voters()
 

@@ -56,9 +56,7 @@ def _should_yield(node: Replica, event: OtherClusterFound) -> bool:
 
 
 def successor_cluster(node: Sequencer) -> Successor | None:
-    """Return the cluster that replaces this dissolved cluster, or None while this server is still
-    needed.
-    """
+    """Return the dissolved cluster's successor, or None while this server is still needed."""
     entry = node.log.dissolved
     if entry is None or node.applied < entry.index:
         return None

@@ -15,9 +15,7 @@ from distinv.core.events import Effect, Write
 from distinv.storage.api import Record
 
 _DURATIONS_KEPT = 8
-"""Number of write durations to keep. Older measurements say little about the disk's current
-speed.
-"""
+"""Number of write durations to keep; older ones say little about the disk's current speed."""
 
 
 @define
@@ -30,9 +28,7 @@ class Durability:
     """Pending writes, held effects, and the last durable index of the current log."""
 
     def __init__(self, durable_index: int, hung_us: int) -> None:
-        """Writes that take `hung_us` or longer are left out of the estimate of the disk's normal
-        speed.
-        """
+        """Writes that take `hung_us` or longer are left out of the disk speed estimate."""
         self.durable_index = durable_index
         self.next_write_id = 1
         self.durable_write_id = 0
@@ -55,9 +51,7 @@ class Durability:
         self.records.append(record)
 
     def hold(self, effect: Effect) -> Effect | None:
-        """Hold `effect` until all records so far are durable. If they already are, return it
-        instead.
-        """
+        """Hold `effect` until all records so far are durable, or return it if they are."""
         write_id = self.next_write_id if self.records else self.next_write_id - 1
         if write_id <= self.durable_write_id:
             return effect
@@ -69,9 +63,7 @@ class Durability:
         self._held.clear()
 
     def truncated(self, index: int) -> None:
-        """Note that the log was truncated after `index`, so no pending write makes later indexes
-        durable.
-        """
+        """Note a truncation after `index`; pending writes no longer cover later indexes."""
         self.durable_index = min(self.durable_index, index)
         for pending in self._pending:
             pending.last_index = min(pending.last_index, index)
@@ -98,9 +90,7 @@ class Durability:
         return write
 
     def persisted(self, write_id: int, now: int) -> list[Effect]:
-        """Mark the writes up to `write_id` as durable, and return the effects that were held for
-        them.
-        """
+        """Mark writes up to `write_id` as durable, and return the effects held for them."""
         duration_us = now - self._busy_since
         if self._pending and self._pending[0].write_id <= write_id and duration_us < self._hung_us:
             self._durations.append(duration_us)

@@ -32,9 +32,7 @@ class Received(_Value, frozen=True):
 
 
 class BeaconSeen(_Value, frozen=True):
-    """A server's beacon. Its contents are untrusted, and only a hint that the server is worth
-    contacting.
-    """
+    """A server's beacon. It is untrusted, and only a hint that the server is worth contacting."""
 
     source: NodeId
     beacon: Beacon
@@ -103,9 +101,7 @@ class Submit(_Value, frozen=True):
 
 
 class Tick(_Value, frozen=True):
-    """Something in the store expires at log time `due_us`. Advance log time if there are no other
-    writes.
-    """
+    """Advance log time to `due_us`, when something expires, unless another write does."""
 
     due_us: int
 
@@ -115,9 +111,7 @@ class AppendNoop(_Value, frozen=True):
 
 
 class Read(_Value, frozen=True):
-    """Request the index at which a linearizable read may be served. The response is `ReadReady` or
-    `ReadFailed`.
-    """
+    """Request the index for a linearizable read; `ReadReady` or `ReadFailed` responds."""
 
     request_id: int
 
@@ -207,9 +201,7 @@ class MulticastMessage(_Value, frozen=True):
 
 
 class SendEntries(_Value, frozen=True):
-    """Send an `Append`, or a `PullReply` if `pulled`. The entries may have to be read from
-    storage.
-    """
+    """Send an `Append`, or a `PullReply` if `pulled`, reading from storage if needed."""
 
     to: NodeId
     ballot: Ballot
@@ -273,9 +265,9 @@ class DropSubmissions(_Value, frozen=True):
 class AdminResult(_Value, frozen=True):
     """Outcome of an admin request.
 
-    If `done`, a majority of the voters knows that the change is committed. Otherwise `detail` gives
-    the reason: "no_leader" or "not_leader" (retry at the next leader), "not_yet" (still in
-    progress), "overloaded", "unknown_server", or a human-readable explanation.
+    For a voter change, `done` means that a majority of the voters knows that it is committed. If
+    not `done`, `detail` gives the reason: "no_leader" or "not_leader" (retry at the next leader),
+    "not_yet" (still in progress), "overloaded", "unknown_server", or a human-readable explanation.
     """
 
     request_id: int

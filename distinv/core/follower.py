@@ -179,9 +179,7 @@ class Follower:
         return False
 
     def _acknowledged(self) -> int:
-        """Return the highest index that is both durable *and* verified against this leader
-        (invariant 6).
-        """
+        """Return the highest index that is both durable *and* verified (invariant 6)."""
         verified, durable = self.verified, self._node.durability.durable_index
         return verified if verified < durable else durable
 
@@ -214,9 +212,7 @@ class Follower:
             self._ack_due = self._node.durability.durable_index < self.verified
 
     def _extend_candidate_time(self) -> None:
-        """Extend the candidate's time once the promise is durable, because the promise is sent only
-        then.
-        """
+        """Extend the candidate's time once our promise is durable and can be sent."""
         node = self._node
         if self._promise_pending and node.promise_write_id <= node.durability.durable_write_id:
             self._promise_pending = False
@@ -270,9 +266,7 @@ class Follower:
     # --- time ---------------------------------------------------------------------------------
 
     def deadline(self) -> int | None:
-        """Return the next deadline. Until the cluster is bootstrapped, the bootstrap deadline is
-        used instead.
-        """
+        """Return the next deadline. This is called only after bootstrap."""
         node = self._node
         if node.leader is None:
             return min(self._suspect_at, self._campaign_at) if self._votes() else None

@@ -57,9 +57,7 @@ def run_bootstrap_actions(node: Replica, actions: list[BootstrapAction]) -> None
 
 
 def start_cluster(node: Replica, proposal: VoterSet) -> None:
-    """Start the log of the new cluster. Its first entry is the proposal, which is identical on
-    every server.
-    """
+    """Start the new cluster's log with the proposal, which is identical on every server."""
     names = ", ".join(voter.name for voter in proposal.voters)
     node.log_message(f"bootstrapped cluster {proposal.cluster_name!r} with voters {names}")
     node.append(make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, encode_voters(proposal)))

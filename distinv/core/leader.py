@@ -91,9 +91,7 @@ class Leader:
         self._missing: tuple[NodeId, ...] = ()
         self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
         self._follower_reads: dict[int, tuple[NodeId, int]] = {}
-        """Sender and number of each follower's pending `ReadIndex` request, by its id in the read
-        queue.
-        """
+        """Sender and number of each follower's pending `ReadIndex` request, by read id."""
         self._next_follower_read_id = -1
         self.changes = Reconfiguration(node, self)
         self.gate = VersionGate(node, self)
@@ -279,9 +277,7 @@ class Leader:
     def _on_heartbeat_ack(
         self, source: NodeId, progress: FollowerProgress, ack: HeartbeatAck
     ) -> None:
-        """Record the follower's protocol version and abstention, and check whether it is missing
-        entries.
-        """
+        """Record the follower's version and abstention, and check for missing entries."""
         if self._node.note_protocol(source, ack.protocol):
             self.gate.refresh()
         # A server stops abstaining only when it is promoted or restarted. Any other report that it
@@ -356,9 +352,7 @@ class Leader:
         node.send(peer, SnapshotNeeded(self.ballot, node.log.base.index))
 
     def _send_missing(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """Send the entries after `progress.sent`: all of them if they are few, otherwise one
-        chunk.
-        """
+        """Send the entries after `progress.sent`: all if they are few, else one chunk."""
         node, log = self._node, self._node.log
         previous = log.position(progress.sent)
         if previous is None:
@@ -385,9 +379,7 @@ class Leader:
         node.emit(SendEntries(peer, self.ballot, previous, last, False))
 
     def on_link_lost(self, peer: NodeId) -> None:
-        """Reset the peer's progress after its link was lost. It is probed as soon as it
-        responds.
-        """
+        """Reset the peer's progress, so that it is probed as soon as it responds."""
         progress = self._peers.get(peer)
         if progress is not None:
             progress.enter(Mode.PROBE, self._node.now)
@@ -413,9 +405,7 @@ class Leader:
         self._count_acks()
 
     def _count_acks(self) -> None:
-        """Commit the entries that a quorum holds durably, provided that they include this leader's
-        no-op.
-        """
+        """Commit what a quorum holds durably, once that includes this leader's no-op."""
         node = self._node
         held = {peer: each.verified for peer, each in self._peers.items()}
         held[node.self_id] = node.durability.durable_index
@@ -590,8 +580,7 @@ class Leader:
         return progress is not None and now - progress.last_heard <= quorum_us
 
     def is_replaced(self, peer: NodeId) -> bool:
-        """Return whether the peer is silent and exactly one other server has since joined under its
-        name.
+        """Return whether the peer is silent and exactly one newer server has its name.
 
         This happens with a container that has no volume, or with a server that had to take a new
         id. The leader then need not wait for the old id to return.
@@ -654,8 +643,7 @@ class Leader:
         node.become_candidate(f"{node.name_of(source)} has promised a later term", above=above)
 
     def _may_defer_reprepare(self) -> bool:
-        """Return whether this leadership is recent and has a quorum without the servers that reject
-        its ballot.
+        """Return whether this leadership is recent and has a quorum that accepts it.
 
         Preparing a new ballot takes two writes, during which no client is served. On slow disks, a
         server that keeps restarting would otherwise end every leadership as soon as it began.

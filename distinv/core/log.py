@@ -1,5 +1,4 @@
-"""A server's in-memory view of the log: the positions of all entries, and the bodies of recent
-entries.
+"""The log in memory: the positions of all entries, and the bodies of recent entries.
 
 Durability is tracked in `durability.py`, and the commit index in `replica.py`.
 """
@@ -47,9 +46,7 @@ class Log:
         self._positions: list[Position] = []
         self._times_us = array("Q")
         self._bytes = array("Q")
-        """Cumulative payload size up to each entry, including entries that have since been
-        compacted.
-        """
+        """Cumulative payload size up to each entry, including compacted entries."""
         self._bodies: dict[int, Entry] = {}
         self._body_bytes = 0
         self._oldest_body = self.base.index + 1
@@ -113,9 +110,7 @@ class Log:
         return max(self.base.index, by_count, by_size if self._bytes[-1] > max_bytes else 0)
 
     def compact(self, base: BaseRecord) -> None:
-        """Drop the entries up to `base`, which this log must hold. They must never be needed
-        again.
-        """
+        """Permanently drop the entries up to `base`, which this log must hold."""
         index = base.position.index
         if not self.holds(base.position) or index <= self.base.index:
             raise InvariantBroken(f"cannot compact to {index}, log is {self.base}..{self.last}")
@@ -145,9 +140,7 @@ class Log:
         return self._positions[offset] if 0 <= offset < len(self._positions) else None
 
     def holds(self, position: Position) -> bool:
-        """Return whether this log contains exactly this entry, and therefore the same entries
-        before it.
-        """
+        """Return whether this log contains this exact entry, and so all that precede it."""
         return self.position(position.index) == position
 
     def body(self, index: int) -> Entry | None:

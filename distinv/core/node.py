@@ -86,9 +86,7 @@ class Node(Replica):
 
     def _take_first_role(self) -> None:
         self._deadline: int | None = None
-        """Cached deadline. While `_deadline_known` is true, it is never later than the actual
-        deadline.
-        """
+        """Cached deadline; never later than the actual one while `_deadline_known`."""
         self._deadline_known = False
         self._checked = 0
         self.role = Follower(self)
@@ -130,8 +128,9 @@ class Node(Replica):
         return min(due, election)
 
     def own_deadline(self) -> int | None:
-        """Return the deadline without the election plugin's, whose timers do not show whether this
-        process is running late.
+        """Return the next deadline, ignoring the election plugin.
+
+        A missed plugin deadline does not show that this process is running late.
         """
         return self.role.deadline() if self.bootstrap is None else self.bootstrap.deadline()
 
@@ -207,9 +206,7 @@ class Node(Replica):
             self.emit(ReadFailed(request_ids, "no_leader"))
 
     def may_campaign(self) -> bool:
-        """Return whether this node is a voter without a leader, and has no reason to delay a
-        campaign.
-        """
+        """Return whether this node is a leaderless voter that is free to campaign now."""
         return (
             self.bootstrap is None
             and not self.outdated
@@ -410,9 +407,7 @@ def _on_end_turn(node: Node, event: EndTurn) -> None:
 
 
 def _follow(node: Node, source: NodeId, ballot: Ballot) -> Follower | None:
-    """Follow the leader of `ballot` and return the follower role, or return None if the ballot is
-    unacceptable.
-    """
+    """Follow the leader of `ballot`. Return the role, or None if the ballot is rejected."""
     if not node.accepts(source, ballot):
         return None
     if ballot < node.promised:

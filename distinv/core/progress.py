@@ -18,9 +18,7 @@ class Mode(Enum):
     PROBE = "probe"
     """The follower's position is unknown. It is probed when it next responds."""
     CATCH_UP = "catch up"
-    """The follower receives one chunk of entries at a time, each after acknowledging the previous
-    chunk.
-    """
+    """The follower receives entries in chunks, and must acknowledge each before the next."""
     STREAM = "stream"
     """The follower receives every batch by multicast as it is appended."""
 
@@ -33,9 +31,7 @@ class FollowerProgress:
     last_heard: int
     progressed_at: int
     verified: int = 0
-    """Highest acknowledged index, which is durable on the follower and verified against this
-    log.
-    """
+    """Highest index that the follower has acknowledged as durable and verified."""
     sent: int = 0
     """Last index sent during catch-up."""
     covered: int = 0

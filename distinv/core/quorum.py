@@ -22,9 +22,7 @@ def majority(count: int) -> int:
 
 
 def is_quorum(sets: VoterSets, servers: Collection[NodeId]) -> bool:
-    """Return whether the given servers include a majority of each set. Without any set there is no
-    quorum.
-    """
+    """Return whether `servers` include a majority of each set; False if there are no sets."""
     return bool(sets) and all(
         sum([voter in servers for voter in voters]) >= majority(len(voters)) for voters in sets
     )
@@ -38,9 +36,7 @@ def can_win(sets: VoterSets, rejected: Collection[NodeId]) -> bool:
 
 
 def quorum_value(sets: VoterSets, value_of: Mapping[NodeId, int]) -> int:
-    """Return the highest value that a majority of each set has reached. Missing voters count as
-    0.
-    """
+    """Return the highest value that a majority of each set has reached (0 if missing)."""
     value = None
     for voters in sets:
         ascending = sorted([value_of.get(voter, 0) for voter in voters])

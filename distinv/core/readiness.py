@@ -31,9 +31,7 @@ class Readiness:
         self._sent_at = node.now
         self._timeout_us = 0
         self._tested: tuple[NodeId, ...] = ()
-        """The voter set that `_test_index` belongs to. It is kept if the proposed set changes
-        briefly.
-        """
+        """The voter set that `_test_index` is for. It survives brief changes of plan."""
         self._test_index = 0
         """Index of the test entry. A server that acknowledges it has proved that it can write."""
         self._tested_at = node.now

@@ -103,9 +103,7 @@ class ReadIndexRequests:
         self._dequeued = 0
         """Total number of reads that have left the queue."""
         self._in_flight: dict[int, int] = {}
-        """For each request in flight, the total number of reads that had arrived when it was
-        sent.
-        """
+        """For each request in flight, the total number of reads queued before it."""
         self._number = 0
         self._sent_at = 0
         self._unanswered_since = 0
@@ -139,9 +137,7 @@ class ReadIndexRequests:
         return self._number
 
     def deadline(self, interval_us: int) -> int | None:
-        """Return the time of the next retry, or None. A first request is sent at the end of the
-        turn.
-        """
+        """Return the time of the next retry, or None. `end_turn` sends first requests."""
         in_progress = self.waiting and self._in_flight
         return self._sent_at + self._timeout_us(interval_us) if in_progress else None
 

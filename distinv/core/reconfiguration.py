@@ -2,9 +2,9 @@
 
 Each such entry contains the whole new set. The leader appends no change before its own no-op is
 committed, or while an earlier change may still be uncommitted. This ensures that at most two sets
-are in play, the new set and its predecessor. (Raft's single-server changes originally lacked this
-rule; see Ongaro's thesis, chapter 4.) A new server remains a learner until it has kept up for a
-while.
+are in play, the new set and its predecessor. (Raft's single-server changes originally lacked the
+no-op rule; see Ongaro's thesis, chapter 4.) A new server remains a learner until it has kept up for
+a while.
 
 Once a set is committed, the leader appends it a second time. The second entry proves, in the log
 itself, that the first is committed. This matters because a server can forget its commit index in a
@@ -81,9 +81,7 @@ class Reconfiguration:
     # --- requests -----------------------------------------------------------------------------
 
     def change_vote(self, request: VoteChange) -> None:
-        """Add or remove a voter. The response is sent once a majority of the new set knows the
-        outcome.
-        """
+        """Add or remove a voter, and respond once a majority of the new set knows."""
         node, server = self._node, request.server
         rejection = self._check_request(server, votes=request.votes)
         if rejection is None and not request.confirmed and self._would_leave_too_few(request):
@@ -155,9 +153,7 @@ class Reconfiguration:
         return odd if self._settled else "not_yet"
 
     def _would_leave_too_few(self, request: VoteChange) -> bool:
-        """Return whether the request would leave fewer than `voters_min` voters, for lack of a
-        replacement.
-        """
+        """Return whether a removal would leave fewer than `voters_min` voters."""
         voting, minimum = self._voting(), self._node.limits.voters_min
         if request.votes or request.server not in voting or len(voting) < minimum:
             return False
@@ -369,8 +365,7 @@ class Reconfiguration:
         return self.is_leaving(server) or (server in self._deferred and not self._settled)
 
     def _abstains(self, server: NodeId) -> bool:
-        """Return whether a learner may have been removed on request, with no later request to
-        promote it.
+        """Return whether a learner may have been removed, and has not been asked back.
 
         Only the learner itself may know of its removal, so it abstains until it reports otherwise.
         """
@@ -399,9 +394,7 @@ class Reconfiguration:
     # --- pending requests ---------------------------------------------------------------------
 
     def on_commit(self) -> None:
-        """Re-examine the pending requests after this leader's or a follower's commit index has
-        advanced.
-        """
+        """Recheck the pending requests after any server's commit index has advanced."""
         self._settle_requests()
 
     def _settle_requests(self) -> None:
@@ -441,9 +434,7 @@ class Reconfiguration:
         return known and self._appended_twice
 
     def on_silent(self, peer: NodeId) -> None:
-        """Forget the admin request about a learner that was dropped, so that it can rejoin
-        normally.
-        """
+        """Forget the admin request about a dropped learner, so that it can rejoin."""
         self._requested_votes.pop(peer, None)
 
     def on_abstains(self, peer: NodeId) -> None:

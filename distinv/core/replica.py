@@ -228,17 +228,13 @@ class Replica(Sequencer):
             self._out.append(effect)
 
     def note_protocol(self, server: NodeId, protocol: int, name: str = "") -> bool:
-        """Record the newest protocol version that a peer supports, and return whether it
-        changed.
-        """
+        """Record a peer's newest protocol version, and return whether it changed."""
         before = self.protocols.of(server).protocol
         self.protocols.note(server, ReportedVersion(protocol, name, self.now), self.voters)
         return protocol != before
 
     def refresh_voters(self) -> None:
-        """Refresh the voter sets in play after a change to the log's voter entries or the commit
-        index.
-        """
+        """Refresh the voter sets after the voter entries or the commit index changed."""
         self.membership.refresh(self.commit)
         self.sets, self.voters = self.membership.sets, self.membership.voters
 
@@ -260,9 +256,9 @@ class Replica(Sequencer):
     def accepts(self, source: NodeId, ballot: Ballot) -> bool:
         """Return whether `source` owns the ballot (invariant 1) and its term is not too far ahead.
 
-        If the term is too far ahead, the local term moves one step towards it, using a ballot that
-        no server owns. Otherwise a new server, or a server that was away while the term jumped,
-        could never catch up.
+        If the term is too far ahead and this server has no leader, it raises its promise by
+        `TERM_JUMP_MAX` terms, to a ballot that no server owns. Without this step, a new server, or
+        a server that was away while the term jumped, could never catch up.
         """
         if ballot.node != source:
             return False
@@ -339,11 +335,10 @@ class Replica(Sequencer):
             self.emit(MembersChanged())
 
     def wants_log(self) -> bool:
-        """Return whether this server should ask a leader for the log, because no leader is sending
-        it.
+        """Return whether to ask a leader for the log, because no leader is sending it.
 
-        This applies even if the local log lists it as a voter. It may have been removed since: only
-        a leader could tell it so, and leaders do not contact removed servers.
+        This applies even if the local log lists it as a voter. It may have been removed since. Only
+        a leader could tell it so, and no leader has it among its followers.
         """
         return not self.hears_leader()
 
@@ -384,13 +379,12 @@ class Replica(Sequencer):
     # --- conflicting histories --------------------------------------------------------------------
 
     def contradict(self, peer: NodeId, index: int) -> None:
-        """Start ignoring `peer`, whose log has a different entry, or none, at the committed
-        `index`.
+        """Start ignoring `peer`, whose log conflicts with ours at the committed `index`.
 
         This is possible only if disks have lost writes that they had acknowledged. The two
         histories cannot be merged, but the servers that share a history can continue without the
         others. The two servers therefore do not follow each other, vote for each other, or count
-        each other's votes until one of them restarts.
+        each other's votes until their link is reset, as happens when either restarts.
         """
         self.contradicting.add(peer)
         if self._contradictions.allows("", self.now):

@@ -53,9 +53,7 @@ class Startup:
 
 
 class Sequencer(ABC):
-    """A state machine without I/O that handles events and returns effects (see
-    `core/events.py`).
-    """
+    """A state machine without I/O that turns events into effects (see `core/events.py`)."""
 
     role: object = None
     """The `Follower`, `Candidate` or `Leader`, if servers have roles."""
@@ -134,9 +132,7 @@ class Sequencer(ABC):
     @property
     @abstractmethod
     def cluster_protocol(self) -> int:
-        """The newest protocol version that every server is known to support. Valid only while
-        serving.
-        """
+        """While serving, the newest protocol that every server is known to support."""
 
     @abstractmethod
     def hears_leader(self) -> bool:
@@ -170,9 +166,7 @@ class Sequencer(ABC):
         return True
 
     def holdouts(self) -> tuple[Holdout, ...]:
-        """Return the members that hold back `cluster_protocol`, if they are known. Valid only while
-        serving.
-        """
+        """While serving, return the known members that hold back `cluster_protocol`."""
         return ()
 
     def other_voters(self) -> tuple[NodeId, ...]:
@@ -203,9 +197,7 @@ class Sequencer(ABC):
             raise InvariantBroken(f"the store is at {self.applied}, but the journal ends at {end}")
 
     def read_clock(self, wall_us: int, now: int, slept_us: int = 0) -> None:
-        """Record a wall-clock reading. The driver calls this before each turn (see
-        `WallClock.read`).
-        """
+        """Record a wall-clock reading before each turn (see `WallClock.read`)."""
         jumped_from_us = self.clocks.own.raw_us
         if self.clocks.read_own(wall_us - now, now, slept_us):
             by_s = (self.clocks.own.raw_us - jumped_from_us) // 1_000_000
@@ -230,9 +222,7 @@ class Sequencer(ABC):
 
     @property
     def has_client_data(self) -> bool:
-        """Whether this cluster may hold client commands. Once true, it stays true on this
-        server.
-        """
+        """Whether this cluster may hold client commands. Once true, it stays true."""
         return self._has_client_data or self.log.held_commands
 
     def mark_used(self) -> None:
@@ -259,17 +249,13 @@ class Sequencer(ABC):
 
     @property
     def stalled(self) -> bool:
-        """Whether the current write is taking much longer than recent writes, so that the disk may
-        be dead.
-        """
+        """Whether the current write is so unusually slow that the disk may be dead."""
         unusual_us = max(self.timing.disk_stall_us, 3 * self.durability.slowest_us)
         return self.durability.oldest_write_us(self.now) > min(unusual_us, self.dead_disk_us)
 
     @property
     def dead_disk_us(self) -> int:
-        """Duration of a single write after which the disk is considered dead, however slow it
-        usually is.
-        """
+        """Duration of a write after which even a slow disk is considered dead."""
         return _DEAD_DISK * self.timing.disk_stall_us
 
     def with_writes_us(self, time_us: int, writes: int) -> int:

@@ -1,5 +1,4 @@
-"""Client sessions: each command takes effect at most once, in the order in which its client sent
-it.
+"""Client sessions: each client's commands take effect at most once, and in the order sent.
 
 The session table is replicated state (Ongaro's thesis, section 6.3). It changes only when entries
 are applied, so the same log produces the same table on every server. A command is admitted only if
@@ -43,9 +42,7 @@ class Session:
     nonce: int
     name: str
     used: int
-    """Stamp of the last log command that used the session, which determines the order of
-    eviction.
-    """
+    """Stamp of the session's last log command, which determines the order of eviction."""
     used_us: int
     last: int = 0
     """The last number decided. Numbers are decided without gaps."""
@@ -179,9 +176,7 @@ class SessionTable:
         return state if number == state.last + 1 else Skip.GAP
 
     def has_room(self, state: Session, size: int) -> bool:
-        """Return whether a result of `size` bytes fits. If not, the caller records a shorter
-        form.
-        """
+        """Return whether a result of `size` bytes fits, or must be recorded in short form."""
         return state.results_bytes + size <= self._limits.session_results_bytes
 
     def record(self, state: Session, result: bytes) -> None:
@@ -204,9 +199,7 @@ class SessionTable:
         return None if state is None else state.results.get(number)
 
     def close(self, session: int) -> None:
-        """Close a session, so that no further command takes effect. An unknown session is
-        ignored.
-        """
+        """Close a session, if it exists, so that no further command takes effect."""
         state = self._sessions.get(session)
         if state is not None and not state.closed:
             state.closed = True

@@ -80,9 +80,7 @@ class VersionGate:
         return self._node.protocols.of(server).name or self._leader.name_of(server)
 
     def may_append(self, kind: EntryKind) -> bool:
-        """Return whether all members can read entries of this kind. If not, log once which members
-        cannot.
-        """
+        """Return whether all members can read this kind of entry. If not, warn once."""
         needed = KIND_SINCE[kind]
         if needed <= self.protocol:
             return True

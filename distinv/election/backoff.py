@@ -19,9 +19,7 @@ trips and two disk writes.
 
 
 def backoff_us(timing: Timing, random: Random, rounds: int) -> int:
-    """Return the timeout in microseconds after `rounds` elections without a leader, counting from
-    1.
-    """
+    """Return the timeout in microseconds after `rounds` (1 or more) leaderless elections."""
     doublings = min(max(rounds - 1, 0), _DOUBLINGS_MAX)
     return (timing.election_answer_us << doublings) + jitter_us(timing, random)
 

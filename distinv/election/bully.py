@@ -100,9 +100,7 @@ class Phase(Enum):
 
 
 class Bully:
-    """One server's part of the bully election. Its state is a few integers and the list of
-    voters.
-    """
+    """One server's part of the bully election."""
 
     __slots__ = (
         "_deadline",

@@ -246,9 +246,7 @@ class Ring:
             self._deadline = now + 1 + jitter_us(self._timing, self._random)
 
     def _on_forwarded(self, message: Token | Elected, now: int) -> list[ElectionAction]:
-        """Handle a circulating message, and return the resulting actions other than its
-        acknowledgement.
-        """
+        """Handle a circulating message. The caller sends the acknowledgement."""
         if message.candidate not in self._members or message.number < self._number:
             return []
         if message.number > self._number:
@@ -322,9 +320,7 @@ class Ring:
     # --- one hop ------------------------------------------------------------------------------
 
     def _forward(self, message: Token | Elected, now: int) -> list[ElectionAction]:
-        """Send the message to the next server that may be alive, superseding any message in
-        flight.
-        """
+        """Send the message to the next live server, superseding any message in flight."""
         self._hop = None
         target = self._successor()
         if message.hops > len(self._members):

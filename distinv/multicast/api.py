@@ -33,18 +33,14 @@ class Unicast:
 
 @frozen
 class Group:
-    """Action: send one unreliable datagram to the whole group. `body` must not exceed
-    `group_bytes`.
-    """
+    """Action: send one unreliable datagram of at most `group_bytes` to the whole group."""
 
     body: bytes
 
 
 @frozen
 class Deliver:
-    """Action: deliver a message that `source` multicast to the core. Any method may return this
-    action.
-    """
+    """Action: pass a message from `source` to the core. Any method may return this."""
 
     source: NodeId
     body: bytes

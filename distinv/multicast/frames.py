@@ -83,9 +83,7 @@ def encode_plain(body: bytes) -> bytes:
 
 
 def ranges_of(missing: Sequence[int]) -> list[tuple[int, int]]:
-    """Convert ascending numbers to at most `RANGES_MAX` ranges of (first, count), dropping the
-    rest.
-    """
+    """Convert ascending numbers to (first, count) ranges, keeping the first `RANGES_MAX`."""
     ranges: list[tuple[int, int]] = []
     for number in missing:
         first, count = ranges[-1] if ranges else (0, 0)

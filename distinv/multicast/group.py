@@ -45,9 +45,7 @@ class GroupMulticast:
         self._context = context
         self.sender = GroupSender(context)
         self.receivers: dict[NodeId, GroupReceiver] = {}
-        """A receiver for each sender that has begun a stream, with the most recently begun stream
-        last.
-        """
+        """A receiver for each sender that has begun a stream, newest last."""
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Iterable[MulticastAction]:
         return self.sender.send(peers, body, now)

@@ -55,9 +55,7 @@ class GroupReceiver:
         """The segments of a message that is not complete yet."""
         self._message_bytes = 0
         self.broken = False
-        """Whether the sender exceeded the message size limit. The rest of the stream is then
-        ignored.
-        """
+        """Whether the stream is ignored because a message exceeded the size limit."""
 
     def has(self, number: int) -> bool:
         """Return whether all segments below `number` have arrived."""
@@ -113,9 +111,7 @@ class GroupReceiver:
             self._ack_at = soon if self._ack_at is None else min(self._ack_at, soon)
 
     def _request_time(self, now: int) -> int:
-        """Return a random time at which to request a gap, since other servers may have the same
-        gap.
-        """
+        """Return a random time to request a gap, since other servers may share it."""
         spread_us = self._timing.link_ack_us
         return now + spread_us // 4 + self._random.randrange(spread_us)
 
@@ -142,9 +138,7 @@ class GroupReceiver:
         self._message, self._message_bytes = [], 0
 
     def _break(self) -> None:
-        """Abandon the stream, without delivering buffered segments or requesting missing
-        segments.
-        """
+        """Abandon the stream, and stop delivering and requesting its segments."""
         self.broken = True
         self._order.give_up()
         self._request_at = self._ack_at = None
@@ -175,9 +169,7 @@ class GroupReceiver:
         return []
 
     def _take_due_gaps(self, now: int) -> list[tuple[int, int]]:
-        """Return the ranges to request now: the gaps that are due, along with any that were never
-        requested.
-        """
+        """Return the ranges to request: gaps that are due, plus any never requested."""
         gaps = self._order.gaps
         missing: list[int] = []
         if any(gap.ask_at <= now for gap in gaps.values()):

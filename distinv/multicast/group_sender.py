@@ -44,9 +44,7 @@ GROUPED_MIN = 2
 CAUGHT_UP = 64
 """Maximum number of segments that may still be in flight on a member's link when it is grouped."""
 REPAIRS_MAX = 48
-"""Maximum number of segments retransmitted per request. The receiver's next request covers the
-rest.
-"""
+"""Maximum number of segments retransmitted per request. The next request covers the rest."""
 PROBES = 10
 """Number of probes sent at a fixed interval before backing off. Random loss is very unlikely to
 drop them all.
@@ -88,9 +86,9 @@ class _Member:
 class GroupSender:
     """Sender of one server's stream.
 
-    Invariant: `_kept` holds the segments `_base` .. `_next - 1`, where `_base` is the lowest number
-    acknowledged by a grouped member. The segments from `_sent` onward are waiting for the window to
-    open.
+    Invariant: `_kept` holds the segments `_base` .. `_next - 1`, where `_base` is the first segment
+    that some grouped member has not acknowledged. The segments from `_sent` onward are waiting for
+    the window to open.
     """
 
     def __init__(self, context: MulticastContext) -> None:
@@ -117,9 +115,7 @@ class GroupSender:
         self._timed_by: dict[NodeId, None] = {}
         """The members that have not acknowledged the measured message yet."""
         self._smoothed_us = 0
-        """Smoothed acknowledgement time in the absence of loss, including the receiver's disk
-        write.
-        """
+        """Smoothed acknowledgement time without loss, including the peer's disk write."""
         self._bytes = 0
         """Total size of all segments so far."""
         self._acked_bytes = 0
@@ -215,9 +211,7 @@ class GroupSender:
         self._leave([peer for peer in self._members if peer not in staying], actions, now)
 
     def lose(self, peer: NodeId, now: int) -> list[MulticastAction]:
-        """Drop a peer whose link was reset. The segments in flight to it are lost and are not
-        resent.
-        """
+        """Drop a peer whose link was reset, without resending its segments in flight."""
         actions: list[MulticastAction] = []
         self._probes, self._probe_at = 0, 0
         member = self._members.get(peer)
@@ -227,9 +221,7 @@ class GroupSender:
         return actions
 
     def _leave(self, leaving: Sequence[NodeId], actions: list[MulticastAction], now: int) -> None:
-        """Remove members and begin a new stream, so that they do not accept segments meant for the
-        others.
-        """
+        """Remove members, and begin a new stream that they will not take for theirs."""
         if leaving:
             for peer, member in self._members.items():
                 if member.grouped:
@@ -244,9 +236,7 @@ class GroupSender:
         self._arrange(actions, now)
 
     def _arrange(self, actions: list[MulticastAction], now: int) -> None:
-        """Decide which members are served through the group, ensuring that none misses a
-        segment.
-        """
+        """Decide which members are served through the group, without losing segments."""
         members = self._members
         ready = [peer for peer, member in members.items() if member.ready]
         grouped = ready if len(ready) >= GROUPED_MIN else []

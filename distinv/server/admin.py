@@ -215,7 +215,7 @@ class AdminRequests:
                 self.pending_revocations.append((client, request, seen))
 
     def on_leadership(self, view: LeadershipView) -> None:
-        """Tell waiting clients to retry with the new leader, which knows the final log."""
+        """Tell waiting clients to retry with the new leader, whose log decides the outcome."""
         self.on_not_appended(
             [request.name for _, request, _ in self.pending_revocations], view, "not_yet"
         )

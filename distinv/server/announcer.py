@@ -26,7 +26,7 @@ from distinv.wire.shared_limits import encode_limits
 
 
 class Announcer:
-    """Announces one engine's state. It only reads the engine's components."""
+    """Announces one engine's state."""
 
     def __init__(
         self,
@@ -167,9 +167,7 @@ class Announcer:
         )
 
     def on_notice(self, notice: Notice, now: int) -> None:
-        """Log a peer with a different key or version. Its beacons repeat, so this is
-        rate-limited.
-        """
+        """Log a peer with a different key or version, at a limited rate."""
         host, port = notice.address
         if not self._warnings.allows((notice.kind, notice.address), now):
             return

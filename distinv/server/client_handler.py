@@ -95,16 +95,12 @@ class ClientHandler:
         """Outgoing messages, drained by `take_messages`."""
         self.submitted: list[LogCommand] = []
         self.wants_settings = False
-        """Whether a command in this turn had to wait for the cluster settings to allow its
-        protocol.
-        """
+        """Whether a command in this turn needs cluster settings with a newer protocol."""
         self.view = LeadershipView(False, False, False, None, None)
         self.not_appended: dict[str, int] = {}
         """Number of rejected command attempts, by reason."""
         self.on_answered: Callable[[Request, int, bytes], None] | None = None
-        """Observer callback that receives each accepted command, its arrival time and its
-        result.
-        """
+        """Observer callback, given each accepted command, its arrival time and result."""
 
     # --- output for the engine ----------------------------------------------------------------
 
@@ -161,9 +157,7 @@ class ClientHandler:
         self._forwarder.keep(self._clients)
 
     def push(self, servers: Servers, clients: Sequence[NodeId]) -> None:
-        """Send the server list to `clients`, because it changed or they have not received it
-        yet.
-        """
+        """Send the server list to `clients`."""
         self.outbox += [(client, servers) for client in clients]
 
     # --- commands -----------------------------------------------------------------------------

@@ -27,9 +27,7 @@ from distinv.wire.seal import PlainSeal
 def make_endpoint(
     node: NodeId, boot: int, keyring: Keyring | None, config: Config, random: Random, payload: int
 ) -> Endpoint:
-    """Return a server endpoint that accepts all keys in `keyring` and sends `payload` bytes per
-    datagram.
-    """
+    """Return an endpoint for datagrams of up to `payload` bytes that accepts all our keys."""
     endpoint = Endpoint(
         self_id=node,
         boot=boot,
@@ -78,9 +76,7 @@ class ClusterKeys:
                 self.change("drop", key)
 
     def on_request(self, message: KeyRequest, rejection: str = "") -> KeyAnswer:
-        """Perform the requested step, unless `rejection` gives a reason not to. Raises
-        StorageError.
-        """
+        """Perform the requested step unless `rejection` is set. Raises StorageError."""
         keyring, public = self.keyring, b""
         if keyring is None:
             rejection = "the server has no cluster key"

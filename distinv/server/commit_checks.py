@@ -32,9 +32,7 @@ class CommitChecks:
         self._check_at = 0
 
     def on_request(self, client: NodeId, number: int) -> None:
-        """Start a check for a client. The barrier keeps a lagging server from counting old
-        entries.
-        """
+        """Start a check after a barrier, so that a lagging server counts no old entries."""
         self._client_handler.reads.after_barrier(client, number, lambda: self._wait(client, number))
 
     def _wait(self, client: NodeId, number: int) -> None:
@@ -55,9 +53,7 @@ class CommitChecks:
         self.waiting.clear()
 
     def monitor(self, now: int) -> None:
-        """Update `stalled_us`, and periodically check an idle log. Call this about once a
-        second.
-        """
+        """Update `stalled_us`, and check an idle log. Call this about once a second."""
         node, interval_us = self._context.node, self._context.timing.commit_check_us
         if node.applied != self._applied:
             self._applied, self._expected_since = node.applied, None

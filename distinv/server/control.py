@@ -130,9 +130,7 @@ class Control:
         self._send(client, pong, now)
 
     def _on_status(self, client: NodeId, message: StatusRequest, now: int) -> None:
-        """Send the status. If the inventory digest is requested, compute it in the background
-        first.
-        """
+        """Send the status, after computing the digest in the background if requested."""
         claims = self._permissions.holders.get(client)
 
         def may_read() -> bool:

@@ -108,9 +108,7 @@ class Dissolving:
         self._endpoint.send_to(incoming.address, encode(message), now, incoming.seal)
 
     def _maybe_probe(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
-        """Probe the other cluster once it has been seen repeatedly; a single beacon proves
-        little.
-        """
+        """Probe the other cluster once it has been seen repeatedly."""
         if not may_dissolve(self._node):
             return
         timing, other = self._timing, self._others.pop(beacon.cluster_id, None)

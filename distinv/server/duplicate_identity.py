@@ -5,7 +5,7 @@ commands could be lost. A server that finds an id on disk therefore checks for a
 participates (`identity_check.py`). It keeps listening afterwards, in case the duplicate was
 unreachable during that check.
 
-A `IdentityProbe` carries a random nonce and `IdentityConflict` echoes it, which a live process can
+An `IdentityProbe` carries a random nonce and `IdentityConflict` echoes it, which a live process can
 do but a replayed datagram cannot. Each process that receives a reply decides independently:
 
 - The process that has participated for less time stops.

@@ -15,8 +15,7 @@ from distinv.server.applier import Applier
 from distinv.server.client_handler import ClientHandler
 from distinv.server.cluster_settings import SettingsProposer
 from distinv.server.context import Context
-from distinv.server.leaving import LEAVE_REQUEST_ID as LEAVING
-from distinv.server.leaving import Leaving
+from distinv.server.leaving import LEAVE_REQUEST_ID, Leaving
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import Multicaster
 from distinv.transport.api import Address
@@ -106,7 +105,7 @@ class Effects:
 
     def _request_answered(self, effect: events.AdminResult, now: int) -> None:
         self.context.update_leadership_view()
-        if effect.request_id == LEAVING and not effect.done:
+        if effect.request_id == LEAVE_REQUEST_ID and not effect.done:
             self.leaving.on_rejected(effect.detail, effect.detail)
         self.admin.on_answered(effect, self.client_handler.view)
 

@@ -2,8 +2,8 @@
 
 A driver (the runtime or the simulator) feeds in events and then ends the turn:
 
-    engine.receive(data, address, now) ...      for each queued datagram
-    turn = engine.end_turn(now)                 then write, sync and send its output
+    engine.receive(data, address, now) ...        for each queued datagram
+    turn = engine.end_turn(now)                   then write, sync and send its output
     engine.persisted(turn.write.write_id, now)    once that write is durable
 
 The engine builds the server's components and runs each turn. `router.py` dispatches incoming
@@ -332,8 +332,8 @@ class Engine:
                 commands = self._proposer.prepend_settings(commands, self.machine, needed=needed)
             self._step(events.Submit(commands), now)
         if client_handler.reads.unsubmitted:
-            for write_id in client_handler.reads.take_request_ids():
-                self._step(events.Read(write_id), now)
+            for request_id in client_handler.reads.take_request_ids():
+                self._step(events.Read(request_id), now)
         write = None
         self._view_is_current = False
         self.multicaster.failed_in_turn = False
@@ -408,9 +408,7 @@ class Engine:
         self._maintenance.fetch.stop()
 
     def snapshot_rejected(self, now: int) -> int:
-        """Report that the received snapshot is invalid. Return the delay before the next
-        request.
-        """
+        """Report that the received snapshot is invalid, and return the retry delay."""
         return self._maintenance.fetch.reject(now)
 
     # --- state --------------------------------------------------------------------------------
@@ -471,7 +469,7 @@ class Engine:
     # --- callbacks for the components ---------------------------------------------------------
 
     def _update_leadership_view(self) -> None:
-        """Refresh `client_handler.view` if it is stale, so once for all requests in a datagram."""
+        """Refresh `client_handler.view` if it is stale. Requests in a datagram share a refresh."""
         if self._view_is_current:
             return
         self._view_is_current = True

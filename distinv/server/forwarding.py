@@ -51,9 +51,7 @@ class Forwarder:
     def __init__(self, limits: Limits) -> None:
         self._count_max = limits.pending_commands
         self._bytes_max = limits.client_window_bytes
-        """Limit equal to one client's window, because the link to the leader has other traffic
-        too.
-        """
+        """One client's window, because the link to the leader has other traffic too."""
         self._bytes = 0
         self.waiting: dict[Key, _Forwarded] = {}
 

@@ -43,8 +43,8 @@ class IdentityCheck:
     ) -> None:
         """Prepare the check for the `node` id and `boot` number that the server would use.
 
-        `make_endpoint` must return endpoints with a temporary id and boot number that are never
-        used for anything else. `log(text, level)` logs a message.
+        `make_endpoint` must return endpoints that share one temporary id and boot number, which
+        are never used for anything else. `log(text, level)` logs a message.
         """
         self._endpoint = make_endpoint()
         self._receiver = make_endpoint()

@@ -1,6 +1,4 @@
-"""Track the users of each cluster key, so that an operator can see whom a rotation would lock
-out.
-"""
+"""Track the users of each cluster key, to show whom a rotation would lock out."""
 
 from __future__ import annotations
 

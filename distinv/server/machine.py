@@ -62,9 +62,7 @@ class Machine(Protocol):
         ...
 
     def apply(self, entry: Entry, *, build_results: bool = True) -> Sequence[CommandResult]:
-        """Apply an entry. If `build_results` is false, the results are not needed and may be
-        omitted.
-        """
+        """Apply an entry. If `build_results` is false, each `result` may be empty."""
         ...
 
     @property
@@ -131,9 +129,7 @@ class Machine(Protocol):
         ...
 
     def is_slow_query(self, data: bytes) -> bool:
-        """Return whether a query is slow and must run through `slow_query_reader` instead of
-        `query`.
-        """
+        """Return whether a query must run through `slow_query_reader`, not `query`."""
         ...
 
     def slow_query_reader(self, data: bytes) -> Callable[[], bytes]:
@@ -141,9 +137,7 @@ class Machine(Protocol):
         ...
 
     def digest_reader(self) -> Callable[[], StoreDigest]:
-        """Return a function that computes the digest in any thread, of this state or a later
-        one.
-        """
+        """Return a function that digests this state or a later one, in any thread."""
         ...
 
     @property

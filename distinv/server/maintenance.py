@@ -55,9 +55,7 @@ class Maintenance:
         return jobs
 
     def _checkpoint_due(self, machine: Machine, now: int) -> bool:
-        """Return whether the store has grown enough for a checkpoint, or the log can be
-        compacted.
-        """
+        """Return whether enough was written for a checkpoint, or compaction is due."""
         if now >= self.next_check_at:
             self.next_check_at = now + self._timing.compact_us
             if self._node.log.should_compact(self._limits):

@@ -235,9 +235,7 @@ class Stability:
             self._last_entries.append((message.entries[-1].index, self._count))
 
     def on_ack(self, ack: AppendAck) -> int:
-        """Return how many consecutive messages the sender of `ack` has received, or 0 if
-        unknown.
-        """
+        """Return how many messages, counted from the first, the peer has (0 if unknown)."""
         found = 0
         if ack.ballot == self._ballot:
             for index, count in reversed(self._last_entries):

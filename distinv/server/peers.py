@@ -48,9 +48,7 @@ class Peers:
         remembered: Sequence[Dissolved],
         now: int,
     ) -> None:
-        """`targets` returns the addresses to send beacons to. For `remembered`, see
-        `Dissolving`.
-        """
+        """`targets` returns the beacon addresses. For `remembered`, see `Dissolving`."""
         timing, limits = context.timing, context.limits
         self._node = context.node
         self._endpoint = context.endpoint

@@ -62,9 +62,7 @@ class Permissions:
         self.holders = {peer: each for peer, each in self.holders.items() if peer in clients}
 
     def knows_claims(self, server: NodeId) -> bool:
-        """Return whether `server` checks forwarded claims; an older leader would allow
-        everything.
-        """
+        """Return whether `server` checks forwarded claims; older releases ignore them."""
         return self._protocol_of(server) >= CLAIMS_SINCE
 
     def claims_of(self, client: NodeId, passed_on: bytes) -> Claims | None:

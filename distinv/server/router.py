@@ -1,6 +1,4 @@
-"""Dispatch incoming messages and link events to the server's components, and check their
-senders.
-"""
+"""Check the senders of incoming messages, and dispatch messages and link events."""
 
 from __future__ import annotations
 

@@ -124,9 +124,7 @@ class ServerList:
                 self._sent_to_peers.clear()
 
     def push(self, now: int) -> None:
-        """Send the list to clients and peers whose copy is outdated. Called at the end of a
-        turn.
-        """
+        """Send the list to clients and peers whose copy is outdated, at the end of a turn."""
         self.is_changed = False
         newcomers, self._newcomers = self._newcomers, []
         node = self._node
@@ -269,16 +267,17 @@ class ServerList:
         return "unreachable" if gone else "follower" if votes else "learner"
 
     def _seen_recently(self, server: int) -> bool:
-        """Return whether `server` recently sent a voter message or a beacon. Used without a
-        leader.
-        """
+        """Return whether `server` recently sent a voter message or a beacon."""
         node, beacon = self._node, self._beacons.get(NodeId(server))
         since = self._node.now - self._timing.suspect_ceiling_us
         spoke_at = node.voters_heard.get(NodeId(server), since)
         return spoke_at > since or (beacon is not None and beacon.at > since)
 
     def _no_quorum_us(self, server: NodeId) -> int | None:
-        """Return how long `server` has had no quorum, or None if its last beacon is too old."""
+        """Return how long `server` has had no quorum, or None if its last beacon is too old.
+
+        A server without a leader sends beacons frequently, so the estimate is recent.
+        """
         beacon = self._beacons.get(server)
         if beacon is None or self._node.now - beacon.at > 2 * self._timing.beacon_us:
             return None

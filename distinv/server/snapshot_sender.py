@@ -53,8 +53,7 @@ class SnapshotSender:
     def on_pull(
         self, receiver: NodeId, pull: SnapshotPull, *, base: int, applied: int, now: int
     ) -> SnapshotPart | None:
-        """Return the response to a chunk request, or None if it is rate-limited and must be
-        retried.
+        """Return the response to a chunk request, or None if it is rate-limited.
 
         `base` is the index at which this server's log begins, and `applied` is the store's index.
         """
@@ -98,9 +97,7 @@ class SnapshotSender:
         self._snapshot = None
 
     def floor(self) -> int | None:
-        """Return the index beyond which the log must not be compacted, because a receiver needs
-        it.
-        """
+        """Return the highest index that may be compacted, or None if there is no limit."""
         if self._making:
             return self._made_from
         return None if self._snapshot is None else self._snapshot.head.position.index

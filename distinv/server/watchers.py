@@ -46,9 +46,7 @@ class Watchers:
         """Earliest time at which changes are sent again."""
 
     def add(self, client: NodeId, query: Query, now: int, claims: Claims | None = None) -> bool:
-        """Hold a query. Return False if too many are waiting and it must be answered
-        immediately.
-        """
+        """Hold a query, or return False if the queue is full and it must be answered now."""
         if len(self.waiting) >= self._max_watchers:
             return False
         until = now + min(query.patience_us, self._timing.watch_long_poll_us)
