@@ -1,7 +1,7 @@
 """The `log:URL` discovery, which finds the servers that wrote the latest records of a shared log.
 
-It requires read access to the log. Other clients need the address of one server, which then tells
-them about the rest.
+This discovery requires read access to the log. A client without that access needs the address of
+one server, from which it learns the others.
 """
 
 from __future__ import annotations

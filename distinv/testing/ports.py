@@ -15,7 +15,9 @@ from collections.abc import Sequence
 from distinv.testing.server_process import ServerFailed
 
 PORTS = range(12_000, 32_000)
-"""Ports below the ephemeral range (which starts at 32,768 or 49,152), so that no client takes the
+"""The ports to choose from.
+
+They lie below the ephemeral range (which starts at 32,768 or 49,152), so that no client takes the
 port of a server that is restarting.
 """
 

@@ -76,7 +76,10 @@ class ServerStatus:
     name: str
     node: NodeId
     role: str
-    """One of "leader", "follower", "candidate" or "blank"."""
+    """One of "leader", "follower", "learner", "candidate" or "blank" (uninitialized).
+
+    On a shared log, the role is "relay" or "waiting".
+    """
     seq: int
     digest: str
     """The inventory digest at `seq`."""

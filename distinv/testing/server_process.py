@@ -203,7 +203,7 @@ class ServerProcess:
         return await self.stop()
 
     async def kill(self) -> None:
-        """Kill the server with SIGKILL. Unsynced writes may be lost."""
+        """Kill the server with SIGKILL, so that it cannot shut down cleanly."""
         if self.running:
             self.kills += 1
         await self.stop(0)

@@ -95,9 +95,7 @@ class VirtualNetwork(EventQueue):
         self.blocked: set[tuple[Address, Address]] = set()
         """Pairs of source and destination between which datagrams are dropped on arrival."""
         self.intercept: Callable[[Address, Address, bytes], bool] = lambda *_: True
-        """Hook that receives the source, destination and data of each datagram sent, and returns
-        False to drop it.
-        """
+        """Hook called with each datagram's source, destination and data. False drops it."""
         self.recorded: list[tuple[Address, Address, bytes]] | None = None
         """If set to a list, collects the source, destination and data of each datagram sent."""
 
@@ -148,9 +146,7 @@ class VirtualNetwork(EventQueue):
             host.turn()
 
     def probe(self, address: Address, on_connection_refused: Callable[[], None]) -> None:
-        """Call `on_connection_refused` if nothing listens at `address`, as the kernel would
-        report.
-        """
+        """Call `on_connection_refused` if nothing listens at `address`."""
         if address not in self.hosts:
             self.after(_PROBE_US, on_connection_refused)
 

@@ -23,7 +23,7 @@ from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext
 
 BROADCAST = "255.255.255.255"
-"""Datagrams sent to this host on the beacon port are delivered to every listener."""
+"""Datagrams sent to this host, on any port, are delivered to every discovery listener."""
 
 _LIMITS = Limits()
 

@@ -123,8 +123,8 @@ class UdpTransport:
         return batch
 
     def _drain(self) -> list[Datagram]:
-        # Reading into one buffer and copying the data out costs a tenth as much as recvfrom(),
-        # which allocates the maximum size for every datagram and then shrinks it.
+        # For large datagrams, reading into one buffer and copying the data out costs a tenth as
+        # much as recvfrom(), which allocates the maximum size each time and then shrinks it.
         batch: list[Datagram] = []
         for _ in range(_BATCH):
             try:

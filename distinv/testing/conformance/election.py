@@ -20,13 +20,13 @@ from distinv.testing.conformance.suite import Suite, growth_of, noise, record_im
 from distinv.testing.simulator.simulation import simulate
 
 TIMEOUT_US = 10 * SECOND
-"""Time limit for a nomination. The watchdog steps in after one second, but slows failover."""
+"""Time limit for a nomination. Relying on the watchdog (0.6 to 1.2 s) would slow failover."""
 SETTLE_US = 2 * SECOND
 """Time after a leader takes office during which earlier messages may still have effects."""
 SENDS_PER_HEARTBEAT = 64
 DEADLINES_PER_HEARTBEAT = 10
 ROUND_SENDS_MAX = 200
-"""Message limit for an election in which seven servers suspect the leader at once.
+"""Message limit for an election in a cluster of seven, when all suspect the leader at once.
 
 This is twice the cost of one request and two replies between every two servers.
 """
@@ -414,7 +414,7 @@ class ElectionSuite(Suite):
 
 
 def _busiest(events: list[tuple[int, NodeId]]) -> tuple[int, int, int]:
-    """Return (count, server, start time) of the heartbeat interval with most events per server."""
+    """Return (count, server, start time) of the busiest heartbeat interval of any server."""
     worst = (0, 0, 0)
     recent: dict[NodeId, list[int]] = {}
     for when, node in events:

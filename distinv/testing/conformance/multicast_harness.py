@@ -47,7 +47,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         self.loss = loss
         self.reordering = reordering
         self.durable_us = 3 * LATENCY_US
-        """Delay between the delivery of a message and its acknowledgment."""
+        """Delay between the delivery of a message and its acknowledgement."""
         self._sent: dict[tuple[int, int], list[list[bytes]]] = {}
         """Bodies sent, by (sender, receiver). Each link reset starts a new inner list."""
         self._delivered: dict[tuple[int, int], list[bytes]] = {}

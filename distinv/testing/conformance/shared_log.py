@@ -119,9 +119,7 @@ class SharedLogSuite(LoopSuite):
             assert not changed, f"records of these sizes were altered: {changed}"
 
     async def test_times_are_microseconds_since_1970(self, log_url: str) -> None:
-        """Timestamps are in microseconds since the Unix epoch. Reservation expiry relies on
-        them.
-        """
+        """Timestamps are in microseconds since the Unix epoch, as reservation expiry requires."""
         async with self._open(log_url) as (log, _):
             time_us = (await read_records(log, 1, await log.append(b"now")))[0].time_us
             assert abs(time_us - time.time_ns() // 1_000) < _DAY_US, (
@@ -129,9 +127,7 @@ class SharedLogSuite(LoopSuite):
             )
 
     async def test_follow_begins_at_first(self, log_url: str) -> None:
-        """`follow()` starts at the requested index, so that a server can resume after
-        reconnecting.
-        """
+        """`follow()` starts at the requested index, so a server can resume after reconnecting."""
         async with self._open(log_url) as (log, _):
             _, first, last = [await log.append(b"x") for _ in range(3)]
             begins = (await read_records(log, first, last))[0].number
@@ -178,9 +174,7 @@ class SharedLogSuite(LoopSuite):
             assert raised is failure, f"deliver raised {failure!r}, but follow() raised {raised!r}"
 
     async def test_last_index_reaches_the_last_record(self, log_url: str) -> None:
-        """`last_index()` eventually reaches the last record. Servers use it to measure their
-        lag.
-        """
+        """`last_index()` eventually reaches the last record, so servers can measure their lag."""
         async with self._open(log_url) as (one, two):
             assert await two.last_index() == 0, "last_index() of an empty log must be 0"
             index = await one.append(b"x")
@@ -241,9 +235,7 @@ class SharedLogSuite(LoopSuite):
             )
 
     async def test_logs_with_different_names_are_separate(self, log_url: str) -> None:
-        """Logs with different names are independent, even if the names contain special
-        characters.
-        """
+        """Logs with different names are independent, whatever characters the names contain."""
         stem = secrets.token_hex(32) + "'\"; --%s $1 \\/*>ä"
         async with AsyncExitStack() as stack:
             for end in ("a.b", "a b", "A.b"):

@@ -165,7 +165,7 @@ class StorageSuite(Suite):
     def test_a_commit_of_nothing_changes_nothing(self, tmp_path: Path) -> None:
         """An empty commit succeeds and changes nothing.
 
-        A turn with nothing to write may still need to know when it is durable.
+        A turn with nothing to write may still need to know when its earlier writes are durable.
         """
         with self._open(tmp_path) as (storage, _):
             storage.commit([])

@@ -237,7 +237,7 @@ def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> i
     """
     reading, writing = os.pipe()
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # Forking with threads running warns.
+        warnings.simplefilter("ignore", DeprecationWarning)  # Python warns if threads are running.
         child = os.fork()
     if child == 0:
         try:

@@ -120,8 +120,9 @@ def noise(random: Random, real: list[bytes]) -> Iterator[bytes]:
 def growth_of(
     holder: object, feed: Callable[[int], None], *, first: int = 300, more: int = 3_000
 ) -> int:
-    """Return how many bytes `holder` grows in `more` calls of `feed`, after `first` warm-up
-    calls.
+    """Return the growth of `holder` in bytes over `more` calls of `feed`.
+
+    The measurement starts after `first` warm-up calls.
     """
     for number in range(first):
         feed(number)

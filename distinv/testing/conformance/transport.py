@@ -99,9 +99,7 @@ class TransportSuite(LoopSuite):
 
     @pytest.mark.parametrize("share", [0.0, 0.04, 0.5, 1.0])
     async def test_a_datagram_arrives_intact_and_from_its_sender(self, share: float) -> None:
-        """Datagrams of up to `payload_bytes` arrive intact, with an address that accepts
-        replies.
-        """
+        """Datagrams of up to `payload_bytes` arrive intact, with the address to reply to."""
         async with self._open(2) as (one, two):
             size = max(1, int(one.payload_bytes * share))
             assert one.payload_bytes >= PAYLOAD_BYTES_MIN, (
@@ -224,9 +222,7 @@ class TransportSuite(LoopSuite):
             assert isinstance(ended[0], ENDED), f"expected ClosedResourceError, got {ended[0]!r}"
 
     async def test_a_closed_one_stays_closed(self) -> None:
-        """After `aclose()`, `send()` does nothing, `receive()` raises, and closing again is
-        safe.
-        """
+        """After `aclose()`, `send()` does nothing, `receive()` raises, and `aclose()` is safe."""
         async with self._open(2) as (one, two):
             await one.aclose()
             await one.aclose()

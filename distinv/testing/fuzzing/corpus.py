@@ -116,7 +116,10 @@ _INITIAL_STEPS: tuple[Operation, ...] = (
     ("set_thresholds", {"sku": "apple", "reorder_point": 50}),
     ("reserve", {"lines": {"apple": 2, "bolt": 1}, "ttl": 0.2, "reference": "cart-1"}),
 )
-"""Fixed initial commands. Random ones avoid "apple" and the main location, which tests rely on."""
+"""Fixed initial commands.
+
+The random commands that follow avoid "apple" and the main location, because tests rely on those.
+"""
 
 
 @cache

@@ -52,7 +52,7 @@ FABRICATED_ENTRIES = 400
 _ENTRY_US = 150_000
 """Time between entries, long enough for some reservations to expire."""
 DISK_EVERY = 10
-"""Only every tenth input is also tried on disk, which is ten times slower and checks the same."""
+"""Every nth input is also installed on disk, which runs the same checks ten times slower."""
 _COUNTED = {
     **{f"{name}s": name for name in ("item", "location", "level", "key", "session")},
     **{name: name for name in ("reservations", "counts", "thresholds", "reversals")},

@@ -17,9 +17,7 @@ from distinv.testing.fuzzing.mutation import Mutator
 
 
 class Fuzz(ABC):
-    """One instance of a fuzz target. Its inputs depend only on the seed that it was created
-    with.
-    """
+    """One instance of a fuzz target. Its inputs depend only on its seed."""
 
     @abstractmethod
     def generate(self) -> bytes:
@@ -55,9 +53,7 @@ class Target:
     stateful: bool = False
     """Whether the target is stateful, in which case a reproducer needs all earlier inputs."""
     cost: int = 1
-    """Divisor of the number of inputs in a campaign over all targets. Slow targets set it
-    higher.
-    """
+    """Relative cost of an input. A campaign over all targets divides the input count by it."""
 
 
 class Decoding(Fuzz):

@@ -187,7 +187,7 @@ class ReferenceModel:
             self._report_signals()
 
     def _start_clock(self, time_us: int) -> None:
-        """Date all earlier records to now, since a log has no time until a leader sets one."""
+        """Set the time of all earlier records to now; a log has no time until a leader sets one."""
         self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
         for number, row in self.state.reservations.items():
             if row["state"] in ("held", "committed"):
@@ -242,7 +242,7 @@ def _shared(rows: Sequence[Row], name: str, otherwise: Any) -> Any:
 
 
 def _split(name: str, arguments: Row) -> tuple[Row, Row]:
-    """Split arguments into the common options, plus the kind, and the operation's own."""
+    """Split arguments into the common options (with the kind) and the operation-specific ones."""
     definition = COMMANDS[name]
     options = {each: arguments.get(each) or definition.implied.get(each) for each in OPTIONS}
     own = {each: value for each, value in arguments.items() if each not in OPTIONS}

@@ -33,7 +33,7 @@ Unit: TypeAlias = tuple[str, int]
 Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
 
 _UNITS_SINCE = 3
-"""The protocol version since which unit changes affect reorder points, stocktakes and reversals."""
+"""First protocol version in which unit changes affect reorder points, stocktakes and reversals."""
 
 
 class Rejection(Exception):
@@ -324,7 +324,7 @@ def query(draw: Drawer = lambda draw, state: {}) -> Callable[[Function], Functio
     return declare
 
 
-# --- catalogue --------------------------------------------------------------------------------
+# --- catalog ----------------------------------------------------------------------------------
 
 
 def _draw_item(draw: Draw, state: State) -> Row:

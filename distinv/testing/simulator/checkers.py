@@ -70,12 +70,14 @@ class History:
         self._digests: dict[int, str] = {}
         self._reported_failed: list[tuple[int, int]] = []
         self.leaders_protocols: Callable[[], Iterable[int]] = tuple
-        """Callback that returns the cluster's protocol version according to each serving leader,
-        including deposed ones.
+        """Callback that returns the cluster's protocol version according to each serving leader.
+
+        Deposed leaders that still serve are included.
         """
         self.acquainted: Callable[[], object] = lambda: None
-        """Callback that returns a token for the current server processes if each running server has
-        heard from every member, and None otherwise.
+        """Callback that returns a token for the current set of server processes.
+
+        The result is None unless each running server has heard from every member.
         """
         self.answers = 0
         self.reads = 0

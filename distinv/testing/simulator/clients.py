@@ -88,8 +88,9 @@ class SimClient(Process):
         self.denied = False
         """Whether the client has lost access until it restarts, for example by revocation."""
         self.predates_restore = False
-        """Whether the client has run since before a restore. If it has observed lost history,
-        servers must not serve it.
+        """Whether the client has been running since before a restore.
+
+        If such a client has observed lost history, servers must not serve it.
         """
         self.winding_up = False
         self.final_done = False

@@ -26,7 +26,7 @@ class Disk:
         self._synced: Callable[[int], None] = lambda write_id: None
         self._syncing = False
         self._staged: list[tuple[int, int]] = []
-        """The (engine ticket, storage ticket) of each write that is not durable yet."""
+        """The (engine's write id, storage's write id) of each write that is not durable yet."""
         self.stalled_until = 0
         self.full_until = 0
         self.rotten = False

@@ -113,8 +113,7 @@ def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ..
 
 
 LATER_SEEDS = 10_000_000
-"""First seed whose runs include the faults of `draw_later` and every command of the reference
-model.
+"""First seed whose runs include the faults of `draw_later` and every kind of command.
 
 All default seeds are above this value. Tests and the manual use lower seeds, whose runs do not
 change when a fault or an operation is added.

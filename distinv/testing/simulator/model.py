@@ -64,9 +64,7 @@ class LogModel(ReferenceModel):
         self._nonces: dict[int, int] = {}
         self._revoked: list[str] = []
         self._steps: dict[LevelKey | int, list[tuple[HistoryPosition, Any]]] = {}
-        """Successive values of each level or reservation, with the position where each took
-        effect.
-        """
+        """Successive values of each level or reservation, each with its history position."""
 
     @property
     def seq(self) -> int:

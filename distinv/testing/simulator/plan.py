@@ -31,7 +31,7 @@ EVENTS_FACTOR = 2
 """Factor by which a run may exceed its event budget before the fault phase is cut short."""
 
 SLOW_SYNC_US = 100 * MS
-"""Sync time from which a disk counts as slow, like an SD card or a rebuilding RAID array."""
+"""Minimum sync time of a slow disk, such as an SD card or a rebuilding RAID array."""
 _SLOWER = 4
 
 LEFTOVERS = (
@@ -110,8 +110,9 @@ class Plan:
     """Each server's permanent fault if it is outside the healed quorum, from `LEFTOVERS`."""
     faults: tuple[Fault, ...]
     stream: int = 0
-    """Number of the random stream. Shrinking varies it to get different delays, losses and
-    workloads for the same plan.
+    """Number of the random stream.
+
+    Shrinking varies it to get different delays, losses and workloads for the same plan.
     """
     multicast: str = MULTICASTS[0]
     """Name of the multicast. It is never chosen at random, so run a campaign for each."""

@@ -1,7 +1,7 @@
 """Scripted scenarios in which data could be lost, most of them involving voter changes.
 
 `distinv simulate --schedule NAME` runs a scenario in an environment generated from a seed (see
-`scenario.py`). The functions and their parameter `stage` are released names.
+`scenario.py`). The function names and their parameter `stage` are kept for backward compatibility.
 """
 
 from __future__ import annotations
@@ -125,7 +125,8 @@ def leavers_switched_off(stage: Scenario) -> Script:
     """After a 5 → 3 change, the removed servers are switched off and the leader crashes.
 
     One of the three remaining voters has never seen the change. It must still be able to make
-    progress with the other survivor, because that is what confirming the removal promised.
+    progress with the other survivor, because a removal is confirmed only when the removed server is
+    no longer needed.
     """
     yield stage.wait_for_leader()
     leader = stage.leader
@@ -169,7 +170,7 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
     assert leader is not None
     stage.assume(len(stage.voters(leader)) == 5, "there are five voters")
     others = [each for each in stage.servers if each is not leader]
-    # Crash the server with the lowest id, because a tie would let it keep its vote.
+    # Crash the server with the lowest id, which would keep its vote if only ids counted.
     down = min(others, key=lambda each: each.node_id)
     removed = stage.random.choice([each for each in others if each is not down])
     yield stage.until("all servers agree on five voters", lambda: stage.agrees(stage.servers, 5))

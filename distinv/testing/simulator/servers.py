@@ -106,7 +106,7 @@ class SimServer(Process):
         """The engine's deadline as of the previous turn."""
         self._applied_at = 0
         self._crash_after: tuple[int, int] | None = None
-        """The write ticket after whose sync the server will crash, and the downtime."""
+        """Id of the write after whose sync the server will crash, and the downtime."""
         self.broken = ""
         """The reason why the server can never run again, or ""."""
         self._rolled_back = False

@@ -520,7 +520,7 @@ class Simulation:
         return not self._behind() and not any(server.disk.writing for server in self._quorum)
 
     def back_up(self, random: Random) -> tuple[int, Restore]:
-        """Back up by copying every disk or like `distinv backup`.
+        """Take a backup, either by copying every disk or as `distinv backup` does.
 
         Return the index of the last entry in the backup, and a function that restores it.
         """

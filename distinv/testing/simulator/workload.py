@@ -44,7 +44,10 @@ class Workload:
     """Generates commands from `random`, using `history` to find reservations and stocktakes."""
 
     def __init__(self, random: Random, history: History, *, any_command: bool) -> None:
-        """Create a workload. With `any_command`, it changes when the model gains an operation."""
+        """Create a workload. With `any_command`, it draws from all commands of the model.
+
+        Its runs then change whenever an operation is added to the model.
+        """
         self._work = (*_WORK, *(Workload._any,) * 5) if any_command else _WORK
         self._random = random
         self._history = history

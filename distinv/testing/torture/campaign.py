@@ -48,15 +48,11 @@ from distinv.transport.faulty import Cuts
 
 _DISK_BYTES = 128 << 20
 _DISK_BYTES_PER_S = 1 << 20
-"""Disk space per second of the campaign, far more than a server writes, so that the disk never
-fills up by accident.
-"""
+"""Disk space per second of the campaign, ample so that the disk never fills by accident."""
 _QUIET_S = 1.0
 """Time for which clients keep running after all faults have healed."""
 _NEED_OTHERS = (Kind.LEAVE, Kind.DISK_LOST)
-"""Faults that need at least three servers. A smaller cluster cannot survive losing its only
-voter.
-"""
+"""Faults that need at least three servers, because a smaller cluster has only one voter."""
 
 
 @frozen(kw_only=True)

@@ -28,9 +28,7 @@ from distinv.testing.torture.evidence import Evidence, Observation, Placement, P
 from distinv.testing.torture.history import Call
 
 PROBLEMS_MAX = 100
-"""Maximum number of problems to report. One bug can cause thousands, and the first few identify
-it.
-"""
+"""Maximum number of problems to report. One bug can cause thousands of them."""
 _SEVERITY = ("lost", "twice", "order", "read", "client", "gap", "servers", "ledger", "answer")
 
 # These are the fields of the model's rows that a history records.

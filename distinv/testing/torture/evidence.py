@@ -22,7 +22,10 @@ class Problem:
     """A violation found in a history or during a campaign."""
 
     kind: str
-    """The category: lost, twice, order, answer, read, ledger, gap, servers, client or history."""
+    """The category: lost, twice, order, answer, read, ledger, gap, servers, client or history.
+
+    A campaign can also report the categories progress and campaign.
+    """
     text: str
     calls: tuple[Call, ...] = ()
     """The calls that demonstrate the violation."""

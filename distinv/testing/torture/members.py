@@ -70,7 +70,10 @@ class Members:
         server.launch()
 
     async def restart(self, server: ServerProcess) -> None:
-        """Restart a server gracefully, and wait until it reaches the leader's index from before."""
+        """Restart a server gracefully, and wait until it has caught up.
+
+        The target is the index that the leader had applied before the restart.
+        """
         await server.wait_ready()  # The server does not handle signals until it is ready.
         applied = (await self._leader()).applied
         self._stopping = server

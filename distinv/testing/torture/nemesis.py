@@ -61,9 +61,7 @@ class Nemesis:
         self._calm = False
         """Whether leader kills are suspended so that the voter set can settle."""
         self.counts: Counter[str] = Counter()
-        """Number of injected faults by kind, plus totals such as `server_kills` and
-        `leader_pauses`.
-        """
+        """Number of injected faults by kind, plus totals such as "server_kills"."""
         self._handlers: dict[Kind, Callable[[Fault], Awaitable[None]]] = {
             Kind.KILL: self._kill_any,
             Kind.PAUSE: self._pause,

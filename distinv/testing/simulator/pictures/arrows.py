@@ -149,7 +149,7 @@ class _Chooser:
 
 
 def _last_heartbeats(decoded: Decoded, recording: Recording) -> set[int]:
-    """Return the `id` of each server's last heartbeat before it suspected its leader."""
+    """Return the `id()` of the last heartbeat datagram before each suspicion of a leader."""
     suspicions = {
         (line.who, line.at_us) for line in recording.lines if line.text.startswith("suspecting")
     }

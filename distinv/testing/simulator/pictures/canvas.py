@@ -383,11 +383,11 @@ class Canvas:
                 min((place + 0.5) * spacing - BAR, length * 0.55 if places == 1 else length)
                 / length
             )
-            middle, new_machine = x + (end[0] - x) * part, y + (end[1] - y) * part
+            middle, middle_y = x + (end[0] - x) * part, y + (end[1] - y) * part
             for offset in (-7, 8):
-                if self._labels.take(middle, new_machine + offset, width, 10):
+                if self._labels.take(middle, middle_y + offset, width, 10):
                     self._drawn_labels.add(key)
-                    at, fill = (middle, new_machine + offset + 3.5), ARROWS[arrow.kind].colour
+                    at, fill = (middle, middle_y + offset + 3.5), ARROWS[arrow.kind].colour
                     halo = shapes.text(parent, *at, text, size=10, anchor="middle", fill="#ffffff")
                     halo.set("stroke", "#ffffff")
                     halo.set("stroke-width", "3")

@@ -52,9 +52,9 @@ class Picture(NamedTuple):
 def draw(recording: Recording, title: str, window: Window | None, *, failed: bool) -> Picture:
     """Draw the part of the run within `window`.
 
-    Without a window, draw all of a short run, the end of a failed run, or otherwise the first loss
-    or election of a leader. Raise ConfigError if the window starts after the run or contains too
-    many messages.
+    Without a window, draw all of a short run or the end of a failed run. For any other run, start
+    just before the first loss of a leader, or at the beginning if there is none. Raise ConfigError
+    if the window starts after the run or contains too many messages.
     """
     world = recording.world
     decoded = decode_all(recording, Decoder(world.seals, world.config.limits.message_bytes))
