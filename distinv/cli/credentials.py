@@ -181,7 +181,7 @@ def _run_revoke(options: argparse.Namespace) -> int:
         if not seen:
             say(
                 "no client has used this name recently; check the spelling, and use `distinv "
-                "revoke --undo` if it is wrong",
+                "revoke --undo NAME` if it is wrong",
                 to=sys.stderr,
             )
     return DONE

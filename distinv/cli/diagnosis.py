@@ -387,7 +387,7 @@ def _duplicate_clusters(cluster: str, cluster_id: int, seen: Observations) -> li
     return [
         bad(
             f"another cluster is also named {cluster!r}{which}: {_list(servers)}. The two will "
-            "never merge; see docs/operations.md"
+            'never merge; see "Duplicate cluster names" in docs/operations.md'
         )
         for which, servers in sorted(others.items())
     ]
@@ -428,7 +428,8 @@ def _duplicates(seen: Observations) -> list[Finding]:
     return [
         bad(
             f"{each}. Was a data directory copied? The newer process stops once the two can "
-            "reach each other; if this persists, stop one of them (see docs/operations.md)"
+            'reach each other; if this persists, stop one of them (see "Copied data directory" '
+            "in docs/operations.md)"
         )
         for each in found
     ]

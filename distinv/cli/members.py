@@ -25,7 +25,7 @@ _MEMBERSHIP_COMMANDS = (
     (
         "promote",
         "make a server a voter",
-        "Make a server a voter now. A second server is promoted with it, to keep the number of "
+        "Make a server a voter now. A second server is promoted too if that keeps the number of "
         "voters odd.",
     ),
 )

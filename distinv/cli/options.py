@@ -68,8 +68,8 @@ def add_network(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--discovery",
         metavar="NAME[:ARGUMENT]",
-        help="how to find servers: beacon, static, dns:NAME or a plugin (default: static with "
-        "--servers, otherwise beacon)",
+        help="how to find servers: beacon, static, dns:NAME, log:URL or a plugin (default: "
+        "static with --servers, otherwise beacon)",
     )
     group.add_argument(
         "--beacon-port", metavar="PORT", type=port, help="UDP port for discovery (default: 4746)"

@@ -69,7 +69,7 @@ def _add_ttl(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         type=duration,
         default="15m",
-        help="time from now until the reservation expires, such as 90s, 15m, 2h or 7d",
+        help="time from now until the reservation expires, in seconds or as 15m, 2h or 7d",
     )
 
 

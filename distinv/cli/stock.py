@@ -37,7 +37,7 @@ _LEDGER_COLUMNS = (
 
 
 def add_to(commands: Commands) -> None:
-    _add_catalogue(commands)
+    _add_catalog(commands)
     _add_queries(commands)
     _add_moves(commands)
 
@@ -45,7 +45,7 @@ def add_to(commands: Commands) -> None:
 # --- parsers ----------------------------------------------------------------------------------
 
 
-def _add_catalogue(commands: Commands) -> None:
+def _add_catalog(commands: Commands) -> None:
     items = add_command(commands, "items", _items, "list, create, update, show or delete items")
     items.add_argument(
         "action",

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _ROWS_ONCE = 20
 _FIXED_LINES = 9
 """Lines used by the headline, the last leader change, and the headings of three tables."""
-_COLOURS = {
+_COLORS = {
     "leader": "green",
     "relay": "green",
     "waiting": "yellow",
@@ -185,5 +185,5 @@ def _table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> Renderab
         table.add_column(column, ratio=ratio, no_wrap=True, justify="right" if at == 3 else "left")
     for row in rows:
         cells = [Text("" if cell is None else sanitize(cell)) for cell in row]
-        table.add_row(*cells, style=_COLOURS.get(str(row[1])))
+        table.add_row(*cells, style=_COLORS.get(str(row[1])))
     return Padding(table, (1, 0, 0, 0))

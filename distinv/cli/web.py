@@ -108,8 +108,7 @@ def _listen(bind: str) -> socket.socket:
         listening = socket.create_server(listen_address(bind))
     except (OSError, TypeError) as error:  # TypeError means that the host name cannot be encoded.
         raise ConfigError(f"cannot listen on {bind}: {error.args[-1]}") from None
-    # Accepted connections inherit this option. Without it, a body follows its headers only after 40
-    # ms.
+    # Accepted connections inherit this option. Without it, a body lags its headers by 40 ms.
     listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listening
 

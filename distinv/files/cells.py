@@ -29,10 +29,7 @@ SEPARATORS = ",;\t|"
 
 
 class CellRow(msgspec.Struct, frozen=True, gc=False):
-    """One row of a file.
-
-    `line` is its first line number, or its position in a JSON array, from 1.
-    """
+    """One row of a file. `line` is its first line or its position in a JSON array, from 1."""
 
     line: int
     cells: Any

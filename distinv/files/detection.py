@@ -216,7 +216,7 @@ def _no_headings(line: int, cells: Sequence[str], wanted: Wanted) -> InvalidRequ
     needed = ", ".join(wanted.needed)
     return InvalidRequest(
         f"line {line}: cannot find the required columns ({needed}) among the headings "
-        f"{shown:.300}.{other_kind_hint(cells, wanted)} Say what they are called in your file with "
+        f"{shown:.300}.{other_kind_hint(cells, wanted)} Map your headings to these columns with "
         "columns={'HEADING': 'sku'} (--map HEADING=sku). If the file has no headings, list its "
         f"columns with columns={list(wanted.needed)!r} (--columns {','.join(wanted.needed)}). If "
         "it has one column per location, create the locations first."

@@ -40,10 +40,7 @@ COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
 }
-"""Exported columns.
-
-They exclude anything that could differ between clusters with the same stock.
-"""
+"""Exported columns. None of them can differ between clusters that have the same stock."""
 SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
 """Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
 

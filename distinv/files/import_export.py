@@ -38,14 +38,11 @@ T = TypeVar("T")
 
 PAGE_ROWS = LIMITS.page_rows
 SINGLE_LOOKUPS_MAX = 200
-"""Maximum number of items to look up individually. For more, the whole catalogue is read."""
+"""Maximum number of items to look up individually. For more, the whole catalog is read."""
 IN_FLIGHT_MAX = 4
 """Maximum number of batches in flight, so that sending overlaps with applying."""
 ATTEMPTS_MAX = 6
-"""Maximum attempts per batch.
-
-Each gets the full call timeout, so they easily outlast an election.
-"""
+"""Maximum attempts per batch. Each gets the full call timeout, so they outlast an election."""
 IMPORT_ID_CHARS = 100
 """Maximum length of an import id. The id and a batch number together form an idempotency key."""
 
@@ -73,8 +70,8 @@ async def import_file(
     if backend.is_partitioned and resumes and (on_error == "skip" or refused_to is not None):
         # A rerun would have to look up the skipped lines in a single cluster's history.
         raise InvalidRequest(
-            "an import into a partitioned inventory cannot skip lines; find the invalid lines "
-            "with a dry run and correct the file"
+            "an import into a partitioned inventory cannot skip lines or write them to a file; "
+            "find the invalid lines with a dry run and correct them"
         )
     stocktake = None if count is None else await backend.query(query_builders.get_count(count))
     file_kind = kind_of(kind, stocktake)
@@ -174,7 +171,7 @@ async def _was_used(backend: Backend, key: str) -> bool:
 
 
 async def _scan_items(backend: Backend, callback: Callable[[Sequence[ItemRow]], None]) -> None:
-    """Pass every item in the catalogue to the callback, one page at a time."""
+    """Pass every item in the catalog to the callback, one page at a time."""
     after: str | None = None
     while True:
         items, after = await backend.query(query_builders.item_rows("", after, PAGE_ROWS))

@@ -23,7 +23,7 @@ _READERS_MAX = 256
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
 """Length to which an inherited value is truncated.
 
-It stays too long, but is cheap to reject again.
+An overlong value still exceeds its limit after truncation, but is cheap to reject in each row.
 """
 
 

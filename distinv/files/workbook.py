@@ -63,10 +63,7 @@ def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) ->
 
 
 def _interpreter() -> str | None:
-    """Find a Python interpreter.
-
-    Under uWSGI and in frozen programs, `sys.executable` is not one.
-    """
+    """Find a Python interpreter, which `sys.executable` is not under uWSGI or when frozen."""
     if getattr(sys, "frozen", False):
         return None
     if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):

@@ -250,8 +250,8 @@ class NatsLog:
     async def _list(self, pattern: str) -> list[str]:
         """Return the names of matching blobs.
 
-        A deposed stream leader may respond, so the response must reflect a barrier written just
-        before.
+        A deposed stream leader may still respond. To detect this, write a barrier message first and
+        check that the response includes it.
         """
         connection = await self._connect()
         barrier = 0

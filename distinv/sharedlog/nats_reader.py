@@ -22,7 +22,7 @@ from distinv.sharedlog.nats_connection import Connection
 
 _HEARTBEAT_NS = 500_000_000
 _SILENCE_S = 2.0
-"""Silence (four heartbeats) after which the consumer is assumed lost with its server or stream."""
+"""Time without a message (four heartbeats) after which the consumer is assumed to be lost."""
 _BEHIND_HEARTBEATS_MAX = 4
 _CLEAN_UP_NS = 30_000_000_000
 """Time after which JetStream removes a consumer that has no subscriber."""

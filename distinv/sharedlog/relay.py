@@ -466,7 +466,7 @@ class Relay(Sequencer):
     def _fence(self, pending: _Pending) -> None:
         """Abandon a batch that may still arrive, by ending its term.
 
-        Rule 3 then informs its clients.
+        Its clients are notified when the relay serves again (rule 3).
         """
         self._working_since = None
         self._stop_serving()
@@ -528,7 +528,7 @@ class Relay(Sequencer):
                 return
             if ahead > 1:
                 self.log_message(
-                    f"a snapshot is needed, because the log is trimmed up to record {record.number}"
+                    f"a snapshot is needed, because the log now starts at record {record.number}"
                 )
                 self.needs_snapshot, self._connected, self._working_since = True, False, None
                 self._announce_at = self.now

@@ -29,10 +29,7 @@ class Upload:
     def __init__(
         self, log: SharedLog, head: SnapshotHead, read: Callable[[int, int], bytes], size: int
     ) -> None:
-        """`read(offset, size)` reads the snapshot.
-
-        Chunks have `size` bytes if the log allows it.
-        """
+        """Prepare to upload chunks of up to `size` bytes, obtained from `read(offset, size)`."""
         self.head = head
         self._log = log
         self._read = read

@@ -27,7 +27,7 @@ from distinv.runtime.observers import CommandAnswered, Synced
 _TRACE_ID_BYTES = 16
 _SPAN_ID_BYTES = 8
 _SYNCS_KEPT = 64
-"""Number of recent syncs to keep. A reply is sent within a few syncs of the command's own."""
+"""Number of recent syncs to keep. A reply follows the sync of its entry within a few syncs."""
 
 
 class Tracing:

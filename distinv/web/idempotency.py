@@ -71,10 +71,11 @@ async def is_stored(client: InventoryClient, key: str) -> bool:
 
 
 class KeysInUse:
-    """Tracker that avoids reporting "not applied" if a request with the same key may have been.
+    """Tracker of idempotency keys whose requests may have been applied.
 
-    Each client does this for its own calls. However, a client does not know about requests that
-    have not reached it yet, or whether a response reached the HTTP caller.
+    A failed request with such a key must not be reported as "not applied". Each client ensures this
+    for its own calls, but it does not know about requests that have not reached it yet, or whether
+    a response reached the HTTP caller.
     """
 
     def __init__(self, client: InventoryClient) -> None:

@@ -255,7 +255,7 @@ def encode_cursor(after: Any) -> str | None:
     return urlsafe_b64encode(json.dumps(after).encode()).decode("ascii").rstrip("=")
 
 
-# --- catalogue ------------------------------------------------------------------------------------
+# --- catalog --------------------------------------------------------------------------------------
 
 
 query("/items", query_builders.list_items, Listing, "List items, ordered by SKU.")

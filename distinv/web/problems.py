@@ -13,7 +13,7 @@ from distinv.http_errors import RETRY_AFTER_S, make_problem, problem_of
 _WORDS = {
     "with put_item": "with PUT /items/SKU",
     "with put_location": "with PUT /locations/NAME",
-    "`resolve(error.idempotency_key)`": "at the link `outcome`",
+    "`resolve(error.idempotency_key)`": "the `outcome` link",
 }
 """Replacements that turn the method names in error messages into HTTP requests."""
 

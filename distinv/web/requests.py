@@ -184,7 +184,7 @@ Rows: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=1_000)]
 
 
 class ReadQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
-    """Consistency options of a query. A `local` read may be stale, but reaches `min_seq`."""
+    """Consistency options of a query. `min_seq` limits how stale a `local` read can be."""
 
     read: Read = "linearizable"
     min_seq: Seq | None = None

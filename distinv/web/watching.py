@@ -173,7 +173,7 @@ class Feed:
             done.set()
 
     def serves(self, token: WatchToken) -> bool:
-        """Return False if the feed has failed, or has fallen behind because no stream is read."""
+        """Return False if the feed has failed, or lags because all its streams are blocked."""
         is_read = self._fetching is not None or token.seq - self._watch.token.seq < _BEHIND_MAX
         return self.failure is None and is_read
 

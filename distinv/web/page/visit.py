@@ -105,9 +105,7 @@ class Visit:
     # --- responses ----------------------------------------------------------------------------
 
     def is_unchanged(self, *shown: object) -> bool:
-        """Set the ETag from `shown` and the cluster's state, and return whether the browser has
-        it.
-        """
+        """Set the ETag from `shown` and the cluster state; return whether the browser has it."""
         stock = self.stock
         state = shown, stock.is_current, stock.leader_changes, self.language.code
         servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
