@@ -26,22 +26,22 @@ _DONE = re.compile(r"(dissolv|outdat)ed-([0-9a-f]{16})(-\d+)?")
 _SUCCESSOR = "successor"
 
 
-def set_aside(data_dir: Path, past: ResetReason) -> None:
+def set_aside(data_dir: Path, reason: ResetReason) -> None:
     """Archive everything in `data_dir` except the cluster keys, leaving it uninitialized.
 
     The directory must not be in use. Raises StorageError.
     """
     if not data_dir.is_dir():
         return
-    if isinstance(past, Dissolved):
-        folder = data_dir / f"dissolving-{past.cluster_id:016x}"
+    if isinstance(reason, Dissolved):
+        folder = data_dir / f"dissolving-{reason.cluster_id:016x}"
     else:
-        folder = data_dir / f"outdating-{past.node:016x}"
+        folder = data_dir / f"outdating-{reason.node:016x}"
     try:
         with locked(data_dir):
             folder.mkdir(exist_ok=True)
             successor = folder / _SUCCESSOR
-            successor.write_text(f"{past.successor:016x}\n", "ascii")
+            successor.write_text(f"{reason.successor:016x}\n", "ascii")
             sync_file(successor)
             sync_directory(folder)
             sync_directory(data_dir)

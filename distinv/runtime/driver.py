@@ -359,15 +359,15 @@ class Driver:
         self._installing = False
         self._alarm.ring()
 
-    async def _start_over(self, past: ResetReason) -> None:
+    async def _start_over(self, reason: ResetReason) -> None:
         """Archive the current engine's data and continue with an uninitialized engine."""
-        self._observer_group.log(_reset_message(past), "warning")
+        self._observer_group.log(_reset_message(reason), "warning")
         with anyio.CancelScope(shield=True):
             while self._jobs:
                 await self.sleep(self._timing.tick_us)
             await self._run_blocking(self._storage.close)
             self._process_commits(monotonic_us())
-            resources = await self._renew(past)
+            resources = await self._renew(reason)
             assert resources.engine is not None, "`renew` must create an engine"
             self.engine, self._snapshots = resources.engine, resources.snapshots
             self._storage = self._committer(resources.storage)
@@ -449,10 +449,10 @@ class Driver:
         if engine.leaving.done and not self._stopping:
             self._observer_group.log("left the cluster; the data directory is no longer needed")
             self.stop()
-        past = None if self._installing or self._stopping else engine.past(now)
-        if past is not None:
+        reason = None if self._installing or self._stopping else engine.reset_reason(now)
+        if reason is not None:
             self._status_before, self._deadline = engine.status(), now + _FOREVER_US
-            self._start(self._start_over, past)
+            self._start(self._start_over, reason)
             return
         self._deadline = engine.deadline()
         if self._flush_at is not None and self._flush_at < self._deadline:
@@ -587,10 +587,12 @@ class Driver:
             self._observer_group.emit(events)
 
 
-def _reset_message(past: ResetReason) -> str:
-    if isinstance(past, Dissolved):
-        return f"cluster {past.cluster_id:016x} is dissolved; archiving its data and starting over"
+def _reset_message(reason: ResetReason) -> str:
+    if isinstance(reason, Dissolved):
+        return (
+            f"cluster {reason.cluster_id:016x} is dissolved; archiving its data and starting over"
+        )
     return (
-        f"archiving the rolled-back state as outdated-{past.node:016x} in the data directory, "
+        f"archiving the rolled-back state as outdated-{reason.node:016x} in the data directory, "
         "and rejoining the cluster as a new server"
     )

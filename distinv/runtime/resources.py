@@ -183,7 +183,7 @@ def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -
     return AppliedFile(data_dir, mark)
 
 
-async def archive_and_reopen(plan: Plan, resources: Resources, past: ResetReason) -> Resources:
+async def archive_and_reopen(plan: Plan, resources: Resources, reason: ResetReason) -> Resources:
     """Archive the current data and open uninitialized resources. Raises StorageError.
 
     An in-memory storage that keeps its data after `close` must have a `set_aside` method, which is
@@ -191,7 +191,7 @@ async def archive_and_reopen(plan: Plan, resources: Resources, past: ResetReason
     """
     resources.close()
     if not resources.inline:
-        await anyio.to_thread.run_sync(set_aside, plan.data_dir, past)
+        await anyio.to_thread.run_sync(set_aside, plan.data_dir, reason)
     elif hasattr(resources.storage, "set_aside"):
         resources.storage.set_aside()
     before = resources.remembered if resources.engine is None else resources.engine.remembered
@@ -204,7 +204,7 @@ async def archive_and_reopen(plan: Plan, resources: Resources, past: ResetReason
         )
     opened.keyring = resources.keyring
     if opened.inline:
-        opened.remembered = (*before, past) if isinstance(past, Dissolved) else before
+        opened.remembered = (*before, reason) if isinstance(reason, Dissolved) else before
     return opened
 
 

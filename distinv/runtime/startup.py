@@ -89,10 +89,10 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
     engine = _make_engine(plan, holder.resources, boot, transport, discovery, shared_log)
     group = _join_group(plan, transport) if engine.uses_group else None
 
-    async def renew(past: ResetReason) -> Resources:
-        resources = holder.resources = await archive_and_reopen(plan, holder.resources, past)
+    async def renew(reason: ResetReason) -> Resources:
+        resources = holder.resources = await archive_and_reopen(plan, holder.resources, reason)
         _make_engine(
-            plan, resources, random_id(), transport, discovery, shared_log, joins=past.successor
+            plan, resources, random_id(), transport, discovery, shared_log, joins=reason.successor
         )
         return resources
 

@@ -137,7 +137,9 @@ class Dissolving:
         )
         self._endpoint.send_to(incoming.address, encode(answer), now, incoming.seal)
 
-    def on_encountered(self, message: ClusterProbeReply, now: int) -> OtherClusterFound | None:
+    def on_cluster_probe_reply(
+        self, message: ClusterProbeReply, now: int
+    ) -> OtherClusterFound | None:
         other = self._others.get(message.cluster_id)
         if other is None or not other.nonce or other.nonce != message.nonce:
             return None

@@ -428,7 +428,7 @@ class Engine:
         """The cluster id, or 0 until this server has bootstrapped or joined a cluster."""
         return self.endpoint.cluster_id
 
-    def past(self, now: int) -> ResetReason | None:
+    def reset_reason(self, now: int) -> ResetReason | None:
         """Return the reason why this server's data is obsolete, or None if it is not.
 
         The caller must then archive the data and start over with an uninitialized engine. If the

@@ -81,7 +81,7 @@ class Peers:
             case ClusterProbe():
                 self.dissolving.on_cluster_probe(incoming, message, now)
             case ClusterProbeReply():
-                if (met := self.dissolving.on_encountered(message, now)) is not None:
+                if (met := self.dissolving.on_cluster_probe_reply(message, now)) is not None:
                     self._step(met, now)
             case ClusterDissolved():
                 self._on_dissolved(incoming, message, now)

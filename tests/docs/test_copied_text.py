@@ -74,7 +74,7 @@ def signatures(nodes: Iterable[ast.stmt]) -> dict[str, str]:
 def test_plugins_page_shows_the_signatures_of_the_source(name: str) -> None:
     module = import_module(name)
     # The module may re-export classes that are defined elsewhere.
-    exported = [getattr(module, each) for each in getattr(module, "__all__", ())]
+    exported = [vars(module).get(each) for each in vars(module).get("__all__", ())]
     source = "\n".join(map(inspect.getsource, [module, *filter(inspect.isclass, exported)]))
     page = "\n".join(
         block.text for block in blocks(DOCS / "plugins.md") if block.mark == f"interface {name}"

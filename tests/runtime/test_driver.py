@@ -90,7 +90,7 @@ class StubEngine:
         self.notes.append(("received", data))
         self._out.append((address, data))
 
-    def past(self, now: int) -> Dissolved | None:
+    def reset_reason(self, now: int) -> Dissolved | None:
         return self.gone
 
     def wants(self, head: SnapshotHead) -> bool:

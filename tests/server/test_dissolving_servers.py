@@ -47,7 +47,7 @@ def lone(
 
 
 def verdict(server: Server) -> Dissolved | None:
-    return server.engine.past(server.network.now)
+    return server.engine.reset_reason(server.network.now)
 
 
 def has_dissolved(server: Server) -> bool:
@@ -290,7 +290,7 @@ def test_straggler_is_notified_of_dissolution(network: VirtualNetwork) -> None:
     member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
     assert network.run(10 * SECOND_US, lambda: verdict(straggler) == Dissolved(88, 77))
     assert member.logged(ALARM) == [], "a dissolved cluster is not a duplicate"
-    assert member.engine.past(network.now) is None
+    assert member.engine.reset_reason(network.now) is None
 
 
 def test_uninitialized_server_does_not_join_dissolved_cluster(

@@ -70,7 +70,7 @@ class Resident(Server):
     def turn(self) -> None:
         self.sync_us = self.network.random.choice((1, 1, 1, 1, 1, 2, 3)) * STEP_US
         super().turn()
-        if (gone := self.engine.past(self.network.now)) is not None:
+        if (gone := self.engine.reset_reason(self.network.now)) is not None:
             self.network.record.on_set_aside(gone.cluster_id)
             self.kept.append(gone)
             self.crash()
