@@ -34,27 +34,19 @@ class Timing:
     silence indicates packet loss or a busy machine, not a crash.
     """
     suspect_ceiling_us: int = 2 * SECOND
-    """Maximum silence before a server is suspected to have failed, however irregular its earlier
-    heartbeats were.
-    """
+    """Maximum silence before a server is suspected, however irregular its heartbeats were."""
     probe_after_us: int = 120 * MILLISECOND
-    """Silence after which a follower probes whether the leader's port is still open (two missed
-    heartbeats).
-    """
+    """Silence (two missed heartbeats) after which a follower probes the leader's port."""
     watchdog_us: int = 600 * MILLISECOND
     """Time without a leader after which a server nominates itself, plus a random delay of up to the
     same length. Other servers' campaigns do not restart this timer.
     """
     quorum_us: int = 600 * MILLISECOND
-    """Time without contact with a quorum after which a leader steps down (twice
-    `suspect_floor_us`).
-    """
+    """Time without a quorum after which a leader steps down (twice `suspect_floor_us`)."""
     campaign_us: int = 400 * MILLISECOND
     """Time after which a candidate abandons a campaign that it has not won."""
     campaign_backoff_us: int = 100 * MILLISECOND
-    """Initial backoff after a failed campaign. It doubles up to 16 times this value, with full
-    jitter.
-    """
+    """Initial backoff after a failed campaign. It doubles, with full jitter, up to 16-fold."""
     transfer_us: int = 500 * MILLISECOND
     """Time after which an unfinished leadership transfer is cancelled."""
     pull_stall_us: int = 400 * MILLISECOND
@@ -74,17 +66,13 @@ class Timing:
     retry_us: int = 100 * MILLISECOND
     """Interval at which an unanswered prepare, probe or pull is resent."""
     election_answer_us: int = 100 * MILLISECOND
-    """Time that an election plugin waits for a peer's reply before it continues without that
-    peer.
-    """
+    """Time that an election plugin waits for a peer's reply before continuing without it."""
     beacon_us: int = 5 * SECOND
     """Interval between the beacons of a server that belongs to a cluster."""
     beacon_unjoined_us: int = 250 * MILLISECOND
     """Interval between the beacons of a server that is still looking for its cluster."""
     discovery_window_us: int = 1_500 * MILLISECOND
-    """Time that uninitialized servers listen for an existing cluster before one of them proposes a
-    new one.
-    """
+    """Time that uninitialized servers listen for a cluster before proposing a new one."""
     identity_check_us: int = 60 * MILLISECOND
     """Duration of the identity check, in which a restarting server asks whether another process has
     its id. It allows three probes, each with time for one turn of the other process (`tick_us`). It
@@ -93,9 +81,7 @@ class Timing:
     link_nak_us: int = 10 * MILLISECOND
     """Time that a gap in a link's stream may remain before the missing data is requested again."""
     link_ack_us: int = 5 * MILLISECOND
-    """Time that an acknowledgement may be delayed so that it can share a datagram with other
-    data.
-    """
+    """Time that an acknowledgement may be delayed to share a datagram with other data."""
     link_retransmit_us: int = 60 * MILLISECOND
     """Initial timeout for retransmitting unacknowledged data. It doubles, with jitter, up to
     `link_retransmit_ceiling_us`.
@@ -156,8 +142,8 @@ class Timing:
     which cost less than its own messages.
     """
     client_answer_us: int = 1 * SECOND
-    """Time after which commands are resent to a server that is alive but has answered none of them.
-    It doubles with each attempt.
+    """Time after which a client leaves a server that is alive but has answered none of its
+    commands, and resends them. It doubles with each consecutive timeout, up to 8-fold.
     """
     client_read_us: int = 3 * SECOND
     """Time after which a client switches from a server that has answered no query. It is long
@@ -207,9 +193,7 @@ class SharedLimits:
     """Maximum length of a reason or a unit, which should be a single word."""
     attributes_bytes: int = 16_384
     scale_max: int = 12
-    """Maximum scale of an item. At this scale, a line of `quantity_max` still holds one whole
-    unit.
-    """
+    """Maximum scale of an item. At this scale, `quantity_max` is still one whole unit."""
     batch_bytes: int = 1 << 20
     """Maximum size of a command, and of all the commands in one log entry."""
     effects_bytes: int = 2 << 20
@@ -239,16 +223,12 @@ class SharedLimits:
     expire with the following entries.
     """
     reservation_ttl_us: int = 366 * 24 * 3600 * SECOND
-    """Maximum `ttl` of a reservation. A longer one is probably a mistake; commit the reservation
-    instead.
-    """
+    """Maximum `ttl` of a reservation. To keep units for longer, commit the reservation."""
     counts_max: int = 1_000
     """Maximum number of open stocktakes. A stocktake of 5,000 lines takes about 500 kB."""
 
     def __attrs_post_init__(self) -> None:
-        """Convert the limits to 63-bit integers. Any other value in the log would stop every
-        server.
-        """
+        """Convert the limits to 63-bit integers, since other values would stop every server."""
         for field in fields(SharedLimits):
             value, least = getattr(self, field.name), 1 if field.name == "sessions_max" else 0
             if not isinstance(value, int | float) or not value >= least:
@@ -278,9 +258,7 @@ class Limits(SharedLimits):
     """Maximum size of a message on a link."""
     link_window_fragments: int = 1_024
     link_window_bytes: int = 256 << 10
-    """Maximum data in flight on one link. It is smaller than the kernel's default receive
-    buffer.
-    """
+    """Maximum data in flight on one link. It is below the kernel's default receive buffer."""
     link_queue_bytes: int = 16 << 20
     """Maximum data queued on one link beyond its window. A peer whose queue would exceed this has
     to catch up instead.
@@ -298,7 +276,7 @@ class Limits(SharedLimits):
     inbox_datagrams: int = 4_096
     turn_datagrams: int = 256
     pending_commands: int = 16_384
-    """Maximum number of unanswered commands on a leader. Further commands fail with
+    """Maximum number of unanswered commands on a leader or a client. Further commands fail with
     `Overloaded`.
     """
     pending_reads: int = 16_384
@@ -317,9 +295,7 @@ class Limits(SharedLimits):
     snapshot_bytes_max: int = 64 << 30
     """Maximum size of a snapshot. A larger one is an error or an attempt to fill the disk."""
     log_keep_entries: int = 10_000
-    """Number of recent entries kept, so that a server that was offline can catch up without a
-    snapshot.
-    """
+    """Number of recent entries kept, so that a lagging server needs no snapshot."""
     log_keep_bytes: int = 64 << 20
     """Maximum total size of the entries kept for `log_keep_entries`."""
     log_growth_percent: int = 25
@@ -342,9 +318,7 @@ class Limits(SharedLimits):
     members. The list must fit in one datagram.
     """
     bootstrap_rejections_max: int = 1_000
-    """Number of bootstrap proposals that an uninitialized server rejects before it ignores further
-    ones.
-    """
+    """Number of bootstrap proposals that an uninitialized server rejects before ignoring more."""
     catch_up_max_entries: int = 10_000
     """Maximum number of entries that a candidate fetches to catch up. If it lacks more, it lets the
     more up-to-date server lead, so that the cluster does not have to wait.
@@ -394,9 +368,7 @@ class Limits(SharedLimits):
     credentials at once.
     """
     cluster_name_bytes: int = 100
-    """Maximum size of a cluster name or a server name. Both must fit in a beacon of one
-    datagram.
-    """
+    """Maximum size of a cluster name or a server name. Both must fit in a one-datagram beacon."""
 
 
 @frozen(kw_only=True)
@@ -407,9 +379,7 @@ class FaultSettings:
     """
 
     loss: float = 0.0
-    """Probability that a datagram is dropped. It applies independently to each datagram, including
-    beacons.
-    """
+    """Probability that a datagram is dropped, independently for each one, including beacons."""
     duplicate: float = 0.0
     """Probability that a datagram that was not dropped is sent twice."""
     delay: float = 0.0

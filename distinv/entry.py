@@ -89,9 +89,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
     index: Number
     ballot: Ballot
     time_us: Number
-    """The leader's wall-clock time, in microseconds since 1970. It never decreases along the
-    log.
-    """
+    """The leader's wall-clock time, in microseconds since 1970. It never decreases."""
     kind: Annotated[int, msgspec.Meta(ge=0, le=255)]
     payload: bytes
     hash: Hash

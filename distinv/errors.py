@@ -147,8 +147,8 @@ class StaleVersion(Rejected):
     """A precondition failed, because the item or level has changed in the meantime.
 
     Attributes:
-        current: The current `Level` for `set_on_hand`, or the item's current version for `put_item`
-            and `delete_item`. None if the cause is a changed unit or scale.
+        current: The current `Level` for `set_on_hand`, or the item's current version for other
+            commands.
     """
 
     code = "stale_version"

@@ -48,7 +48,7 @@ def datetime_of(time_us: int) -> datetime:
 
 @frozen
 class Item:
-    """The catalogue entry for a SKU.
+    """The catalog entry for a SKU.
 
     Quantities of the item are integers, and a quantity of `10**scale` is one `unit`.
     """
@@ -186,8 +186,9 @@ class Shortage:
 
 
 ReservationState: TypeAlias = Literal["held", "committed", "fulfilled", "released", "expired"]
-"""State of a reservation. It starts as `held`, with a deadline, and may become `committed`, without
-one. It ends as `fulfilled` or `released`, or as `expired` if it is still held at its deadline.
+"""State of a reservation. It starts as `held`, with a deadline. Committing it removes the deadline.
+From either state it can be `fulfilled` or `released`. It becomes `expired` if it is still held at
+its deadline.
 """
 
 
@@ -368,21 +369,19 @@ class Change:
     at: datetime
     kind: str
     """Type of change. This is a command's name (such as `ship` or `put_item`), `execute` for a
-    command with mixed operations, `expire`, or one of the signals `low_stock`, `out_of_stock` and
-    `back_in_stock`.
+    command with operations of several types, `expire`, or one of the signals `low_stock`,
+    `out_of_stock` and `back_in_stock`.
     """
     reason: str = ""
     reference: str | None = None
-    """The command's reference. If the operations of an `execute` have different references or
-    reasons, that field is empty; see `entries` instead.
+    """The command's reference, or None if the operations of an `execute` have different references.
+    Likewise, `reason` is empty if their reasons differ. See `entries` for both.
     """
     lines: tuple[ChangeLine, ...] = ()
     subjects: tuple[Subject, ...] = ()
     """Affected objects other than levels, such as items and reservations."""
     entries: tuple[LedgerEntry, ...] = ()
-    """Ledger entries of the change: one per line of each operation, with that operation's
-    reference.
-    """
+    """Ledger entries of the change: one per line of each operation, with its own reference."""
 
     @property
     def subject(self) -> Subject | None:
@@ -449,9 +448,7 @@ class ImportReport:
     """Seq of the last command sent, or 0 if none was sent."""
     dry_run: bool = False
     without_effect: int = 0
-    """Number of lines that need no action, such as totals and lines with an empty or zero
-    quantity.
-    """
+    """Number of lines that need no action: totals, and lines with an empty or zero quantity."""
     notes: tuple[str, ...] = ()
     """Human-readable notes on what was detected or assumed while reading the file."""
     unused_columns: tuple[str, ...] = ()

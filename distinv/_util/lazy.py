@@ -11,7 +11,7 @@ def export_lazily() -> None:
     """Give the calling package the names that it imports from distinv under `TYPE_CHECKING`.
 
     Sets the package's `__all__`, `__getattr__` and `__dir__`. Call this in the `else` branch, so
-    that type checkers do not see `__getattr__`: they would accept any misspelt name.
+    that type checkers do not see `__getattr__`: they would accept any misspelled name.
 
     The imports are read from the caller's bytecode, as `modulefinder` reads them. Unlike the source
     or a stub file, bytecode is also present in a frozen or source-less installation.

@@ -61,9 +61,7 @@ class Backend(ABC):
 
     @abstractmethod
     async def send(self, call: Call[T], timeout: float | None) -> T:
-        """Apply a command once, after all earlier ones. Return its result or raise its
-        rejection.
-        """
+        """Apply a command once, after all earlier ones. Return its result or raise its error."""
 
     @abstractmethod
     async def begin(self, call: Call[Any], timeout: float | None) -> Any:

@@ -46,7 +46,7 @@ async def _async_stub() -> None: ...
 
 
 def value_type(builder: Callable[..., Any]) -> str:
-    """Return the `T` in a builder's return annotation, `Call[T]` or `Ask[T]`."""
+    """Return the `T` in a builder's return annotation, `Call[T]` or `PreparedQuery[T]`."""
     returns: str = builder.__annotations__["return"]
     return returns.partition("[")[2].removesuffix("]")
 

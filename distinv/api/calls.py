@@ -169,7 +169,7 @@ class Call(Generic[T_co]):
         return self.read(accepted, self.idempotency_key or key)
 
 
-# --- Catalogue --------------------------------------------------------------------------------
+# --- Catalog ----------------------------------------------------------------------------------
 
 
 def put_item(
@@ -192,7 +192,7 @@ def put_item(
         name: Display name.
         unit: Unit of measure, such as "kg". The default is "each".
         scale: Number of decimal places in a quantity. With `unit="kg"` and `scale=3`, a quantity of
-            1250 means 1.250 kg. Changing the scale converts the reorder point.
+            1250 means 1.250 kg. Changing the scale converts the reorder point, rounding down.
         attributes: Custom attributes, which replace all existing ones.
         discontinued: Whether the item can no longer be received.
         if_version: Apply the command only if the item has this version. Pass 0 to require that the
@@ -531,7 +531,7 @@ def reserve(
     Args:
         lines: Quantities to reserve, as a mapping from SKU to quantity, a `Line`, or a sequence of
             lines.
-        ttl: Seconds until the reservation expires.
+        ttl: Seconds until the reservation expires, at most 366 days.
         location: Location for lines that do not specify one.
         **options: See `CommandOptions`.
 
@@ -713,6 +713,8 @@ def apply_count(
             is "reject".
         CountBelowCommitted: Too few units would remain for the committed reservations.
         StaleVersion: An item's unit or scale has changed since it was counted.
+        UnknownItem: An item has been deleted since it was counted.
+        UnknownLocation: The stocktake's location has been deleted.
         UnknownCount: The stocktake does not exist.
         AlreadyExists: The stocktake has already been applied or discarded.
     """

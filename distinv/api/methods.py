@@ -99,7 +99,8 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
         Commit or fulfill the reservation inside the block. Otherwise it stays held until it
-        expires. On an asynchronous client, use `async with`.
+        expires. An exception releases it even if it has been committed. On an asynchronous client,
+        use `async with`.
 
         Args:
             lines: Quantities to reserve, as for `reserve`.
@@ -137,8 +138,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
 
         Returns:
             The receipt if the command was applied, the error (returned, not raised) if it was
-            rejected, or None if it had no effect. For a key that you chose, None means "no effect
-            so far", so send the command again with the same key.
+            rejected, or None if it had no effect. A key that you chose is stored only when its
+            command is applied, so a rejection also gives None. For such a key, None means "no
+            effect so far": send the command again with the same key.
 
         Raises:
             OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
@@ -173,6 +175,7 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         Raises:
             WatchCompacted: The watch is too far behind, or its token belongs to another cluster or
                 to history that a restore has replaced.
+            HistoryMismatch: The only servers that answer lack changes that this client has seen.
             InvalidRequest: `after` is malformed or lies in the future, or a kind is unknown.
         """
         return self._backend.watch(prefix, location, after, kinds)
@@ -233,7 +236,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             A report. Check its `errors`, because rejected lines do not raise an exception.
 
         Raises:
-            InvalidRequest: The file cannot be read, or its columns cannot be identified.
+            InvalidRequest: The file cannot be read, its columns cannot be identified, or the
+                options conflict.
+            UnknownCount: The stocktake `count` does not exist.
             PermissionDenied: The credential does not permit this kind of import.
         """
         from distinv.files import import_export, table  # `files` is loaded on first use.

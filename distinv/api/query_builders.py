@@ -75,7 +75,8 @@ class ReadOptions(TypedDict, total=False):
         read: Consistency of the query. With "linearizable" (the default), it sees every command
             acknowledged before it. With "local", one server answers immediately, and the result may
             be stale.
-        min_seq: With `read="local"`, wait until the server has applied this seq.
+        min_seq: With `read="local"`, wait until the server has applied this seq. A seq that was
+            lost in a restore raises `InvalidRequest`.
         timeout: Seconds to wait for the result. The default is the client's timeout.
     """
 
@@ -195,7 +196,7 @@ def available(
 
 
 def get_item(sku: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Item]:
-    """Get an item from the catalogue.
+    """Get an item from the catalog.
 
     Args:
         sku: SKU of the item.
@@ -212,7 +213,7 @@ def get_item(sku: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Item]:
 def list_items(
     prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
 ) -> PreparedQuery[Page[Item]]:
-    """List the items in the catalogue, sorted by SKU.
+    """List the items in the catalog, sorted by SKU.
 
     Args:
         prefix: List only SKUs that start with this prefix.

@@ -29,7 +29,7 @@ _Quantities: TypeAlias = tuple[int, int, int, int]
 
 
 class StockCopy:
-    """An in-memory copy of the catalogue and the stock.
+    """An in-memory copy of the catalog and the stock.
 
     Only one task may modify it. Any thread may use `items`, `level`, `levels` and `available`.
     """
@@ -54,7 +54,7 @@ class StockCopy:
         self._changed: dict[str, None] = {}
         """SKUs whose membership in `_short` must be recomputed."""
         self._searches: dict[str, list[str]] = {}
-        """Cache of sorted SKUs by search text, cleared when the catalogue changes."""
+        """Cache of sorted SKUs by search text, cleared when the catalog changes."""
 
     # --- Writing ------------------------------------------------------------------------------
 
@@ -82,25 +82,25 @@ class StockCopy:
                 if type(effect.subject) is CountRow:
                     self.counted_at = row.seq
                 elif not effect.lines:
-                    self._apply_to_catalogue(effect, row.seq)
+                    self._apply_to_catalog(effect, row.seq)
         self._recent.extend(history.rows)
         self.cluster = history.cluster or self.cluster
         self.position, self.seq = history.end, history.end[0]
 
-    def _apply_to_catalogue(self, effect: Effect, seq: int) -> None:
-        item, place, subject = effect.item, effect.location, effect.subject
+    def _apply_to_catalog(self, effect: Effect, seq: int) -> None:
+        item, location, subject = effect.item, effect.location, effect.subject
         if item is not None and effect.kind == Kind.DELETE_ITEM:
             self._unindex(item.sku)
             for table in (self.items, self._levels, self.reorder_points):
                 table.pop(item.sku, None)
         elif item is not None:
             self._put_item(item_of(item, seq))
-        elif place is not None and effect.kind == Kind.DELETE_LOCATION:
-            self.locations.pop(place.name, None)
+        elif location is not None and effect.kind == Kind.DELETE_LOCATION:
+            self.locations.pop(location.name, None)
             for levels in self._levels.values():
-                levels.pop(place.name, None)
-        elif place is not None:
-            self.locations[place.name] = location_of(place)
+                levels.pop(location.name, None)
+        elif location is not None:
+            self.locations[location.name] = location_of(location)
             self._changed |= dict.fromkeys(self.items)
         if isinstance(subject, ThresholdRow):  # A change of an item's scale can carry one too.
             self._changed[subject.sku] = None

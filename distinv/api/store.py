@@ -61,8 +61,8 @@ class InventoryStore(BlockingInventory):
         limits: Limits to use instead of the defaults.
 
     Raises:
-        StorageError: The file is not an inventory store, has an unsupported version, or is already
-            in use.
+        StorageError: The file cannot be opened, is not an inventory store, has an unsupported
+            version, or is already in use.
     """
 
     _backend: StoreBackend
@@ -101,7 +101,7 @@ class InventoryStore(BlockingInventory):
     def state_digest(self) -> str:
         """Return the digest of the entire state, which servers use to compare their stores.
 
-        Unlike `digest`, it also covers the catalogue, reservations, stocktakes, sessions and
+        Unlike `digest`, it also covers the catalog, reservations, stocktakes, sessions and
         idempotency keys.
         """
         return self._backend.state_digest()
@@ -122,9 +122,7 @@ class StoreBackend(Backend):
         self._clock = StoreClock(clock)
         self._lock = RLock()
         self._changed = Condition(self._lock)
-        """Condition that wakes up watches. Other calls acquire its lock directly, which is
-        faster.
-        """
+        """Condition that wakes up watches. Other calls use its lock directly, which is faster."""
         self._process = os.getpid()
         self._session: int | None = None
 

@@ -161,9 +161,7 @@ class Watch:
     def read_all(
         self, answer: History
     ) -> Iterator[tuple[HistoryPosition, Change, tuple[Effect, ...]]]:
-        """Like `read`, but yield every change unfiltered, with its row's position and its
-        effects.
-        """
+        """Like `read`, but yield every change unfiltered, with its position and effects."""
         first, self.answered = not self.answered, True
         before = self._token
         if not self._cluster:

@@ -45,9 +45,7 @@ _Name: TypeAlias = tuple[str, str]
 """A cluster name and an idempotency key."""
 
 KEYS_MAX = 20_000
-"""Maximum number of keys in doubt that are tracked exactly (about 15 MB), excluding calls in
-flight.
-"""
+"""Maximum number of keys in doubt tracked exactly (about 15 MB), excluding calls in flight."""
 _FILTER_BYTES = 1 << 21
 """Size of the Bloom filter. With a million keys, its false positive rate is 1 in 200."""
 
@@ -71,9 +69,7 @@ class _Key:
 
 
 class _Table:
-    """All tracked keys of the process. Hold `lock` for every access, since clients run in
-    threads.
-    """
+    """All tracked keys of the process. Clients run in threads, so hold `lock` for any access."""
 
     def __init__(self) -> None:
         self.keys: OrderedDict[_Name, _Key] = OrderedDict()
@@ -82,9 +78,7 @@ class _Table:
         self.renew_lock()
 
     def renew_lock(self) -> None:
-        """Replace the lock, which would stay locked in a child if another thread held it at
-        fork.
-        """
+        """Replace the lock, which stays locked in a child if another thread held it at fork."""
         self.lock = native_lock()
 
     def enter(self, name: _Name) -> _Key:

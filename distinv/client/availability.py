@@ -41,9 +41,7 @@ class ConnectionProblems:
         self._denied: Notice | None = None
         self._foreign: str = ""
         self.other_history: Address | None = None
-        """Address of a server with this cluster name but a different history, if no other
-        answers.
-        """
+        """Address of a server with a different history, if no other server answers."""
         self.denied_since: int | None = None
         """Time when a server first rejected the client's key or protocol version."""
 
@@ -137,9 +135,7 @@ class ConnectionState(NamedTuple):
     reached: bool
     """Whether the leader answers this client."""
     shared_log: bool = False
-    """Whether the cluster uses a shared log. If so, `leader` is the current server while it is
-    ready.
-    """
+    """Whether the cluster uses a shared log. If so, `leader` is the current server, when ready."""
 
 
 class ConnectionLog:

@@ -81,9 +81,7 @@ class ClientBackend(Backend):
         self.endpoint: Endpoint | None = None
         self.is_closed = False
         self.is_in_own_loop: Callable[[], bool] = lambda: True
-        """Function that returns whether the caller runs in the event loop that opened the
-        client.
-        """
+        """Function that returns whether the caller runs in the client's event loop."""
         self._timing = timing
         self._tracer = tracer
 
@@ -225,9 +223,7 @@ class ClientBackend(Backend):
         return await self._query_until(prepared, deadline, read == "linearizable", min_seq or 0)
 
     async def next_history(self, watch: Watch) -> History:
-        """Return the next history rows. After its first response, a watch retries through
-        outages.
-        """
+        """Return the next history rows. After the first response, retry through outages."""
         if not watch.answered:
             return await self.query(watch.query())
         half_us = self.timeout_us // 2  # Leave time for the response to arrive before the deadline.

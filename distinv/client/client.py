@@ -104,6 +104,7 @@ class InventoryClient(AsyncInventory):
 
     Raises:
         ConfigError: An argument is invalid, or the key cannot be read.
+        InvalidRequest: `timeout` is not a positive number.
         PluginError: A plugin is unknown or invalid.
     """
 
@@ -301,7 +302,7 @@ class InventoryClient(AsyncInventory):
         return tuple(self._backend.opened().warnings)
 
     def counters(self) -> dict[str, int]:
-        """Return counters since the client was opened, such as `command_retries` and datagrams."""
+        """Return counters since the client was opened, such as retries and datagram counts."""
         return (self._backend.driver or self._backend.opened()).session.counters()
 
     async def status(

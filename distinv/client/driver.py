@@ -88,8 +88,9 @@ class ClientDriver:
         self._deliver_completions()
 
     def close(self) -> None:
-        """Stop, and say goodbye to the servers unless in a forked child, which would reuse a
-        nonce.
+        """Stop, and send `Goodbye` to the servers.
+
+        A forked child sends nothing, because it would reuse its parent's nonces.
         """
         self.stop()
         if self.failure is None and os.getpid() == self._pid:

@@ -58,9 +58,7 @@ class HistoryCheck:
         return server, self._endpoint.boot_of(server)
 
     def saw(self, server: NodeId, mark: bytes, *, checked: bool) -> None:
-        """Record the mark in a response. `checked` means that its request required a prior
-        check.
-        """
+        """Record the mark in a response. Pass `checked` if its request needed a prior check."""
         if mark > self._mark:
             process = self._process(server)
             if checked or process == self._holder or not self._mark:
@@ -100,9 +98,7 @@ class HistoryCheck:
         self.undecided = reason
 
     def resume(self) -> None:
-        """Allow an immediate retry, because the server has a new leader and may be able to
-        decide.
-        """
+        """Allow an immediate retry, because a server with a new leader may be able to decide."""
         self._retry_at = None
 
     def on_paused(self, now: int) -> None:

@@ -45,7 +45,7 @@ STALE_AFTER_S = 3.0
 """Silence after which the copy counts as stale. Servers answer a watch at least once a second."""
 _RETRY_S = 1.0
 _PAUSE_S = 0.1
-"""Pause between queries once the copy has caught up. Each response costs more than its changes."""
+"""Pause between queries once the copy has caught up, so that each response covers more changes."""
 _LEADER_CHANGES_KEPT = 3
 
 
@@ -66,7 +66,7 @@ class LiveReads(ABC):
         return self.copy.seq
 
     def get_item(self, sku: str) -> Item:
-        """Return an item from the catalogue.
+        """Return an item from the catalog.
 
         Raises:
             UnknownItem: The item does not exist.
@@ -268,9 +268,7 @@ class LiveStock(LiveReads):
             self._backend.opened().session.check_history()
 
     async def _advance(self, copy: StockCopy, watch: Watch) -> bool:
-        """Apply the next history rows, and return whether the copy has caught up with the
-        server.
-        """
+        """Apply the next history rows, and return whether the copy has caught up."""
         history = await self._backend.next_history(watch)
         self.heard_at = anyio.current_time()
         watch.skip(history)

@@ -34,9 +34,7 @@ class Nearest:
         """Send time of each ping in this round, by ping number."""
 
     def begin(self, now: int, avoid: NodeId | None = None) -> None:
-        """Start a round, excluding `avoid`, a server that was just left and may only answer
-        pings.
-        """
+        """Start a round. Exclude `avoid`, a just-abandoned server that may answer only pings."""
         if avoid is not None:
             self._avoid, self._avoid_until = avoid, now + self._timing.client_deadline_us
         elif now >= self._avoid_until:

@@ -155,9 +155,7 @@ class Reads:
         return self._strict if read.linearizable else self._local
 
     def detach(self, read: PendingRead) -> DistinvError | None:
-        """Drop a cancelled request. For an admin request, return the error describing its
-        outcome.
-        """
+        """Drop a cancelled request. For an admin request, return its outcome as an error."""
         end = None if read.admin is None else self._unanswered(read)
         self._calls.abandon(read.id)
         self._drop(read)
@@ -194,9 +192,7 @@ class Reads:
         return bool(self._local.sent or self._strict.sent)
 
     def next_query(self, now: int, *, local_only: bool = False) -> Query | AdminRequest | None:
-        """Return the next request to send, or None if every queue is empty, paused or at its
-        limit.
-        """
+        """Return the next request to send, or None if no queue can send now."""
         for queue in (self._local,) if local_only else self._queues:
             window = len(queue.sent) < self._limits.session_window
             if queue.waiting and window and not queue.pausing(now):
@@ -221,9 +217,7 @@ class Reads:
         )
 
     def answer(self, message: Answer) -> None:
-        """Complete a request. A response is accepted from any server, even for an earlier
-        attempt.
-        """
+        """Complete a request with a response from any server, even to an earlier attempt."""
         read = self.open.get(message.number)
         if read is not None:
             self._drop(read).backoff.failures = 0

@@ -10,8 +10,9 @@ DOUBLINGS_MAX = 3
 
 
 class Backoff:
-    """Exponential backoff with full jitter (Brooker, "Exponential Backoff and Jitter", AWS
-    2015).
+    """Exponential backoff with full jitter.
+
+    See Brooker, "Exponential Backoff and Jitter", AWS, 2015.
     """
 
     __slots__ = ("_ceiling_us", "_floor_us", "_random", "failures")
@@ -24,9 +25,7 @@ class Backoff:
         self._ceiling_us = ceiling_us
 
     def pause_us(self) -> int:
-        """Return a random delay between zero and the current limit, which doubles with each
-        call.
-        """
+        """Return a random delay of up to the current limit, which doubles with each call."""
         return self._random.randrange(self._span_us() + 1)
 
     def interval_us(self) -> int:
@@ -94,7 +93,7 @@ class SilenceDetector:
             self.pending_since = now
 
     def probes(self, since: int, now: int) -> bool:
-        """Return whether to probe if the server's port is still open. True once per silence."""
+        """Return whether to probe the server's port now. This is true once per silence."""
         if now - since < 2 * self._timing.client_ping_us:
             self._probed = False
             return False
@@ -112,9 +111,7 @@ class SilenceDetector:
         return True
 
     def _ping_at(self, since: int) -> int:
-        """Return the time of the next ping, which is sooner after an unanswered (likely lost)
-        ping.
-        """
+        """Return the time of the next ping, which is sooner if the last one was unanswered."""
         if self._pinged_at > since:
             return self._pinged_at + self._interval_us // 2
         return since + self._interval_us
@@ -135,22 +132,14 @@ class LeaderProbe:
         self.waits_until: int | None = None
         """Deadline for the leader's reply, after which the client stays with its current server."""
         self.ping_at: int | None = None
-        """Time to ping the leader again, after the current server rejected a request that needs
-        it.
-        """
+        """Time to ping the leader again, after the current server has rejected a request."""
         self.is_untried = False
-        """Whether the leader has not been tried since it was reported, and so has rejected
-        nothing.
-        """
+        """Whether the reported leader has not been tried yet, and so has rejected nothing."""
         self.first_ping_at: int | None = None
-        """Time to send the first ping. If several leaders are reported by then, only the last gets
-        it.
-        """
+        """Time of the first ping, which goes only to the leader reported last by then."""
         self._next_ping_after = 0
         self.resend = False
-        """Whether to resend pending requests to the current server if the leader does not
-        answer.
-        """
+        """Whether to resend pending requests to the current server if the leader is silent."""
         self._ping_us = ping_us
         self._named_us = named_us
         self._hint_at = 0

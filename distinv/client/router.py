@@ -97,9 +97,7 @@ class Router:
         self._lost_at = 0
         """Time when the current server was lost. Only servers seen since then count as alive."""
         self._settle_at: int | None = None
-        """Time at which to stop waiting for the leader and pick the best server that has
-        answered.
-        """
+        """Time at which to stop waiting for the leader and pick the best responding server."""
         self._leader_probe = LeaderProbe(timing.client_ping_us, timing.client_named_us)
         self._search_backoff = Backoff(random, timing.client_ping_us, timing.beacon_us)
         self._search_at = 0
@@ -173,9 +171,7 @@ class Router:
         )
 
     def probes(self) -> list[Address]:
-        """Return the addresses to probe for a closed port. Report closed ports to
-        `on_connection_refused`.
-        """
+        """Return the addresses to probe. Report closed ports to `on_connection_refused`."""
         asked, self._probes = self._probes, []
         return asked
 
@@ -433,9 +429,7 @@ class Router:
             self._requests.resume()
 
     def leave(self, now: int, *, silent: bool) -> None:
-        """Abandon the current server and search for another. `silent` counts as a failed
-        attempt.
-        """
+        """Abandon the current server and search for another. `silent` counts a failed attempt."""
         if self.current is None:
             return
         self._endpoint.reset(self.current, now)
@@ -610,7 +604,7 @@ class Router:
         self._silence.on_paused(now)
 
     def _quiet_since(self) -> int | None:
-        """Return since when the current server has been silent with a response pending, or None."""
+        """Return when the current server fell silent, or None if no response is pending."""
         pending_since = self._silence.pending_since
         if pending_since is None or self.current is None:
             return None

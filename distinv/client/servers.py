@@ -26,9 +26,7 @@ class Server:
     heard_at: int | None = None
     """Time of the last fresh message from the server."""
     follows: int | None = None
-    """Id of the server's leader, 0 if it has none, or None if it has not reported one way or the
-    other.
-    """
+    """Id of the server's leader, 0 if it has none, or None if this is unknown."""
     role: str = ""
     """Role as reported by the servers, such as leader, follower, learner or unreachable."""
     votes: bool | None = None
@@ -54,9 +52,7 @@ class Server:
 
 
 class ServerTable:
-    """A bounded table of known servers and the leader hint, filled from beacons and server
-    lists.
-    """
+    """A bounded table of known servers and the leader hint, from beacons and server lists."""
 
     def __init__(self, servers_max: int) -> None:
         self._servers_max = servers_max

@@ -271,9 +271,7 @@ class ClientSession:
             call.expire(now)
 
     def goodbye(self, now: int) -> list[tuple[Address, bytes]]:
-        """Return the final datagrams of a closing client, which tell servers to stop sending to
-        it.
-        """
+        """Return a closing client's final datagrams, which tell the servers to stop sending."""
         for server in self.servers:
             if self._endpoint.protocol_of(server.node) >= GOODBYE_SINCE:
                 self._endpoint.send_now(server.node, encode(Goodbye()), now)

@@ -20,7 +20,7 @@ SERVING = ("leader", "relay")
 _RECENT_S = 30
 _NAMED_MAX = 12
 _LOW_DISK_BYTES = (32 << 20, 1 << 30)
-"""Bounds on the low-space threshold, which is a tenth of the disk. The alert rule uses the same."""
+"""Bounds on the low-space threshold, a tenth of the disk. The alert rule has the same bounds."""
 
 
 @frozen
@@ -31,7 +31,9 @@ class KnownServer:
     name: str
     address: Address | None
     role: str
-    """One of leader, follower, learner, candidate, blank and unreachable, or empty if unknown."""
+    """One of leader, follower, learner, candidate, blank and unreachable, or empty if unknown. On a
+    shared log, relay or waiting.
+    """
     votes: bool | None
     lag: int | None
     """Number of committed entries that the server is not known to have. It is updated with the
@@ -146,9 +148,7 @@ class ClusterStatus:
     low_disk: tuple[str, ...] = ()
     """One message for each server whose disk is nearly full."""
     forks: tuple[str, ...] = ()
-    """One message for each server that sees peers with the same cluster id but a different
-    history.
-    """
+    """One message for each server that sees peers with its cluster id but a different history."""
 
 
 def cluster_status(

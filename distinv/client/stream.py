@@ -76,9 +76,7 @@ class PendingCommand:
 
 
 class CommandStream:
-    """One client's command stream. The owner sends what `next_open` and `requests` return, in
-    order.
-    """
+    """One client's command stream. Send what `next_open` and `requests` return, in order."""
 
     def __init__(
         self,
@@ -117,9 +115,7 @@ class CommandStream:
         self._bytes_in_flight = 0
         self._draining = False
         self._again: list[PendingCommand] = []
-        """Commands from the draining session that were not applied, to resend in the next
-        session.
-        """
+        """Unapplied commands from the draining session, to resend in the next session."""
         self._nonce = self._new_nonce()
         self._open_attempts = 0
         self._open_in_flight = False
@@ -194,9 +190,7 @@ class CommandStream:
         return self.session, self._nonce, 0 if self._draining else self._lowest - 1
 
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
-        """Return the request that opens a session, if commands are waiting and it is time to
-        send.
-        """
+        """Return the request that opens a session, if commands are waiting and it is due."""
         if self._open_in_flight or not self._waiting or self._pausing(now):
             return None
         self._open_in_flight = True
@@ -526,8 +520,6 @@ class UnclaimedOutcomes:
             self._bytes -= len(forgotten)
 
     def lose(self, session: int, number: int) -> None:
-        """Fail the waiting calls with OutcomeUnknown, because the session expired without a
-        reply.
-        """
+        """Fail the waiting calls with OutcomeUnknown, because the session has expired."""
         for caller in self.callers.pop((session, number), ()):
             caller.expire(0)

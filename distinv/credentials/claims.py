@@ -77,9 +77,7 @@ class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
     """Fingerprint of the cluster key that the credential was created with."""
     ticket_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
-    """Fingerprint sent in datagrams instead of `key_print`, shared by all that key's
-    credentials.
-    """
+    """Fingerprint sent in datagrams instead of `key_print`. A key's credentials all share it."""
     ticket: Annotated[bytes, Meta(min_length=1, max_length=255)]
     """The claims, encrypted so that only servers can read them."""
     secret: Annotated[bytes, Meta(min_length=32, max_length=32)]
@@ -148,7 +146,7 @@ def make_claims(
             have a time zone. By default the credential never expires.
 
     Raises:
-        ConfigError: If an argument is invalid, or the claims are too large.
+        ConfigError: An argument is invalid, or the claims are too large.
     """
     if not isinstance(name, str) or not name.strip() or not name.isprintable():
         raise ConfigError(f"a credential's name must be printable text, not {name!r}")

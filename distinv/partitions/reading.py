@@ -140,7 +140,8 @@ def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[An
 async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) -> q.Locations:
     """Merge the locations.
 
-    A location must exist, or be sellable, in every partition to count as such.
+    A location is listed only if it exists in every partition, and is sellable only if it is
+    sellable in all of them.
     """
     found = await _query_each(requests, parts)
     sellable: dict[str, list[bool]] = {}

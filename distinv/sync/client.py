@@ -213,6 +213,7 @@ class InventoryClient(Threaded[client.InventoryClient]):
 
     Raises:
         ConfigError: An argument is invalid, or the key cannot be read.
+        InvalidRequest: `timeout` is not a positive number.
         PluginError: A plugin is unknown or invalid.
     """
 
@@ -279,9 +280,7 @@ class InventoryClient(Threaded[client.InventoryClient]):
         return connection.portal.call(lambda: connection.client.warnings)
 
     def counters(self) -> dict[str, int]:
-        """Return this process's counters for the client, such as `command_retries` and
-        datagrams.
-        """
+        """Return this process's counters, such as `command_retries` and datagram counts."""
         connection = self._backend.connection()
         return connection.portal.call(connection.client.counters)
 

@@ -64,9 +64,7 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient]):
 
     @property
     def partitions(self) -> tuple[InventoryClient, ...]:
-        """The client of each cluster. These are valid in this process until this client is
-        closed.
-        """
+        """The client of each cluster, valid in this process until this client is closed."""
         connection = self._backend.connection()
         return tuple(borrow(each, connection.portal) for each in connection.client.partitions)
 
