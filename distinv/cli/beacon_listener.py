@@ -40,7 +40,9 @@ class SeenServer:
 
     node: NodeId
     boot: int
-    """Boot id. Two live boot ids with the same server id mean two processes."""
+    """Boot id of the process. If one server id is live with two boot ids, two processes share
+    it.
+    """
     address: Address
     name: str
     cluster: str
@@ -53,7 +55,9 @@ class SeenServer:
 
 @frozen(kw_only=True)
 class Observations:
-    """Network observations other than the status replies of the cluster's servers."""
+    """Everything observed on the network, apart from the status replies of the cluster's
+    servers.
+    """
 
     servers: tuple[SeenServer, ...] = ()
     notices: tuple[Notice, ...] = ()

@@ -50,7 +50,7 @@ _ITEMS = {
     "21730": "Star T-light holder",
 }
 _SCARCE = ("85123A", "22423")
-"""Items stocked below demand, so that the last orders for them are rejected."""
+"""Items that are stocked too low to meet demand, so that the last orders for them are rejected."""
 _CALLERS_PER_TILL = 4
 _DOWNTIME_S = 15
 
@@ -272,7 +272,7 @@ class Workload:
         self._opening = {sku: orders if sku in _SCARCE else 3 * orders for sku in _ITEMS}
         self._half = orders // 2
         self._responses: list[tuple[int, str, bool]] = []
-        """The (seq, reference, accepted) of each response that a caller received."""
+        """One (seq, reference, accepted) tuple for each response that a caller received."""
         self._response_times: list[float] = []
         self._failures: list[str] = []
         self.tills = 3
@@ -286,7 +286,9 @@ class Workload:
             await inventory.receive(self._opening, reference="opening", timeout=self._timeout)
 
     async def sell(self, killer: Killer) -> None:
-        """Submit every order once, holding back the second half until the leader is killed."""
+        """Submit every order once, pausing halfway through the orders until the leader is
+        killed.
+        """
         import anyio
 
         near, half, killed = anyio.Event(), anyio.Event(), anyio.Event()
@@ -352,7 +354,9 @@ class Workload:
         return stock, problems
 
     async def _read_ledger(self) -> list[str]:
-        """Check that the ledger has each accepted order once, at the seq that its caller got."""
+        """Check that each accepted order is in the ledger once, at the seq given in its
+        response.
+        """
         acknowledged = {reference: seq for seq, reference, accepted in self._responses if accepted}
         found: dict[str, set[int]] = {}
         async with self._servers.client("auditor") as inventory:

@@ -212,9 +212,10 @@ def _not_bootstrapped(cluster: str, replies: Sequence[StatusReply], seen: Observ
 
 
 def _wiped_voters(best: StatusReply, replies: Sequence[StatusReply]) -> list[str]:
-    """Return the names of missing voters for which a new server with the same name responds.
+    """Return the names of the voters that have lost their data.
 
-    These voters have lost their data, like a container without a volume.
+    Such a voter does not respond, but a new server with the same name does. This happens, for
+    example, when a server runs in a container without a volume.
     """
     voters = {each.node: each.name for each in best.servers if each.votes}
     answering = {reply.node for reply in replies}

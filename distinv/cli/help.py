@@ -12,10 +12,11 @@ _DEFAULT = " (default: "
 
 
 def help_with_default(action: argparse.Action) -> str:
-    """Return the help of an argument, followed by its default value if it has one.
+    """Return an argument's help text, followed by its default value if it has one.
 
-    Help that already has a "(default: …)" is returned unchanged. Write the default that way if it
-    is computed later or comes from the environment, whose values must never be printed.
+    A help text that already contains "(default: …)" is returned unchanged. Write the default into
+    the text yourself if it is computed later or comes from the environment. Values from the
+    environment must never be printed.
     """
     text, default = action.help or "", action.default
     if _DEFAULT in text or action.nargs == 0 or default in (None, "", [], argparse.SUPPRESS):

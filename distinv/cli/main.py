@@ -172,7 +172,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _is_not_wrong_key_notice(record: logging.LogRecord) -> bool:
-    """Filter out the per-address wrong-key warnings; the command's error reports that once."""
+    """Filter out the wrong-key warning for each address, since the final error covers them."""
     return getattr(record, "notice", None) != "wrong_key"
 
 
@@ -188,12 +188,15 @@ def _output_failed(error: OSError) -> int:
 
 
 _RAISING = ("strict", "surrogateescape")
-"""Error handlers that raise on unencodable characters. LC_ALL=C selects the second."""
+"""Codec error handlers that raise on unencodable characters.
+
+Python uses `surrogateescape` when LC_ALL=C is set.
+"""
 
 
 def _make_stdout_lenient() -> None:
     """Prevent a closed stdout or an unencodable character from failing a completed command."""
-    if sys.stdout is None:  # The parent process closed it.
+    if sys.stdout is None:  # The parent process closed standard output.
         sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115
     elif isinstance(sys.stdout, TextIOWrapper) and sys.stdout.errors in _RAISING:
         sys.stdout.reconfigure(errors="backslashreplace")

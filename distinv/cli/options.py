@@ -258,7 +258,8 @@ async def background_tasks() -> AsyncIterator[TaskGroup]:
 def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]) -> T:
     """Connect to the cluster, run `work` with the client, and close the client."""
     if getattr(options, "partitions", None) is not None:
-        # Commands that take the option use only the methods that both clients have.
+        # Commands that accept --partitions use only the methods that the ordinary client and the
+        # partitioned client have in common.
         return with_partitions(options, lambda client: work(cast("InventoryClient", client)))
     return run_on(options.backend, partial(_with_client, options, work))
 

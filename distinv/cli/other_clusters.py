@@ -1,4 +1,7 @@
-"""Hint that lists other clusters when no server responds, since the name is often mistyped."""
+"""A hint that lists the other clusters on the network when no server responds.
+
+The cause is often a mistyped cluster name.
+"""
 
 from __future__ import annotations
 

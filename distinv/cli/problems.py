@@ -33,7 +33,7 @@ _ADVICE: dict[type[DistinvError], str] = {
     UnknownCount: "list stocktakes with `distinv count list`",
     CountBelowCommitted: "count again, or release the committed reservations",
 }
-"""Command-line advice for each error type, which the code that raises it cannot give."""
+"""Advice for each error type. It is added here because it is specific to the command line."""
 _TYPED = {
     "with put_item": "with `distinv items put`",
     "with put_location": "with `distinv locations put`",

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _ROWS_ONCE = 20
 _FIXED_LINES = 9
-"""Lines used by the headline, the last leader change, and the headings of three tables."""
+"""Number of screen lines taken by the headline, the last leader change and three table headings."""
 _COLORS = {
     "leader": "green",
     "relay": "green",

@@ -79,7 +79,10 @@ def _watch(options: argparse.Namespace) -> int:
 
 
 async def _follow(options: argparse.Namespace, client: InventoryClient) -> None:
-    """Print changes until the pipe's reader exits, even if the next change is hours away."""
+    """Print changes, and stop as soon as the program that reads the output exits.
+
+    The exit is noticed even while there are no changes to print.
+    """
     async with background_tasks() as group:
         group.start_soon(_cancel_when_reader_is_gone, group.cancel_scope)
         await _print_changes(options, client)
@@ -129,7 +132,11 @@ def _print_object(change: Change | Progress) -> None:
 
 
 def _add(table: RunningTable, change: Change | Progress) -> None:
-    """Print a row per ledger entry and per other changed level, or else a row per subject."""
+    """Add the rows for one change to the table.
+
+    Each ledger entry gets a row, as does each level that changed without an entry. If there are no
+    such rows, each subject of the change gets one.
+    """
     from distinv.model import Item, LowStock, Progress
 
     if isinstance(change, Progress):

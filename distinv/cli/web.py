@@ -38,7 +38,10 @@ LOGGER = logging.getLogger("distinv.web")
 _STREAMS_END_S = 2
 """Shutdown grace period. Event streams are then closed, and their clients reconnect."""
 _YOUNG_OBJECTS = 50_000
-"""Garbage collection threshold. At the default, each open request is scanned many times."""
+"""Garbage collection threshold.
+
+With Python's default, the collector would scan the objects of each open request many times.
+"""
 _OPEN_FILES = 8_192
 """Open-file limit that covers all streams and requests. Many systems default to 1,024."""
 

@@ -90,7 +90,7 @@ _DASHES = str.maketrans("‐‑‒–—−", "------")
 
 
 def folded(code: str) -> str:
-    """Return a normalized form that is equal for SKUs or names that are easily confused."""
+    """Normalize a SKU or a name, so that easily confused spellings compare equal."""
     if code.isascii():
         text = code.casefold()
     else:
@@ -117,7 +117,11 @@ _NUMBER = re.compile(
     r"(?:E(?P<exponent>[+-]?\d{1,3}))?\s*+(?P<after>[)\-−]?)\s*+(?P<unit>[^\W\d_][^\d\s]{0,15}\.?)?",
     re.IGNORECASE,
 )
-"""The possessive quantifiers keep matching linear: three parts could share one run of blanks."""
+"""Matches a number as written in a cell.
+
+The possessive quantifiers keep the matching time linear. Without them, three parts of the pattern
+could compete for the same run of spaces.
+"""
 _PRICE = re.compile(r"\d{1,6}([.,])\d\d")
 
 
@@ -139,7 +143,7 @@ class ParsedNumber(msgspec.Struct, frozen=True):
 
 
 def exact(number: float) -> str:
-    """Format a numeric cell as text, prefixed with `=` to mark its decimal point as certain."""
+    """Format a numeric cell as text, with a `=` prefix to show that `.` is the decimal point."""
     return f"={Decimal(repr(number)):f}"
 
 

@@ -17,7 +17,7 @@ from distinv.files.words import PIECES, words_of
 
 _OTHER = re.compile(r"[\W_]+")
 _HEADING_CHARS = 500
-"""Only this prefix of a heading is interpreted, which bounds the work and the caches."""
+"""Number of characters of a heading that are examined. This limits run time and cache size."""
 
 
 def heading_of(cell: object) -> str:
@@ -278,7 +278,9 @@ def _resolve_mapping(
             at for at, each in enumerate(headings) if heading_of(each) == heading_of(heading)
         ]
         if not (exact or similar):
-            continue  # This row may be a title. `detection` reports unmatched headings.
+            # This row may be a title rather than the heading row. `detection` reports any headings
+            # that are never found.
+            continue
         column, _, location = meaning.partition("@")
         if column not in ("", *wanted.all) or (location and column != "on_hand"):
             names = ", ".join(wanted.all)
@@ -317,7 +319,7 @@ def _find(column: str, headings: Sequence[object], free: Iterable[int]) -> int |
 def _locations(
     headings: Sequence[object], free: Sequence[int], locations: Sequence[str], *, create: bool
 ) -> dict[str, tuple[int, ...]]:
-    """Find the columns that are named after locations. A total column next to them is ignored.
+    """Find the columns that are named after locations, ignoring any column with their total.
 
     Raises InvalidRequest if a column is ambiguous or may name a location that does not exist.
     """
@@ -329,7 +331,8 @@ def _locations(
     ]
     if amounts and len(found) == 1:
         (at,) = found
-        if _is("location", headings[at]):  # Here "Shop" is a synonym of "Location", not a name.
+        # A heading like "Shop" means "Location" here; it does not name a location.
+        if _is("location", headings[at]):
             return {}
         one, other = str(headings[at]), str(headings[amounts[0]])
         raise InvalidRequest(

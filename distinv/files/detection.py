@@ -110,7 +110,8 @@ def _with_headings(
     """Return the table whose heading row matches the most columns, or None if no row qualifies."""
     if isinstance(options.columns, Sequence):
         return None
-    # CSV that distinv writes for spreadsheets has a byte-order mark, and its text is not literal.
+    # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some cells, so
+    # the values in such a file must not be taken literally.
     marked = encoding not in ("utf-8", "")
     exported = [*COLUMNS.values()] if encoding else [COLUMNS["items"], SPREADSHEET_COLUMNS]
     best: Table | None = None

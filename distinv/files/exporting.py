@@ -40,7 +40,7 @@ COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
 }
-"""Exported columns. None of them can differ between clusters that have the same stock."""
+"""Columns of each kind of export. Clusters with the same stock export the same values."""
 SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
 """Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
 

@@ -159,7 +159,8 @@ class FirstPass:
     def _add(self, row: ImportRow, part: int) -> None:
         self._last_active_line = row.line
         self._note_assumptions(row)
-        self.tally.ignored.pop(row.line, None)  # Another location in this line may be blank.
+        # The line may have been marked as ignored because another location's cell is blank.
+        self.tally.ignored.pop(row.line, None)
         lines = self.named.setdefault(row.location, {})
         first = lines.setdefault(row.sku, row.line)
         if first != row.line and self.kind.unique_rows and not is_total(row.sku):

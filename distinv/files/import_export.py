@@ -38,11 +38,14 @@ T = TypeVar("T")
 
 PAGE_ROWS = LIMITS.page_rows
 SINGLE_LOOKUPS_MAX = 200
-"""Maximum number of items to look up individually. For more, the whole catalog is read."""
+"""Maximum number of items to look up individually. Above this, the whole catalog is read."""
 IN_FLIGHT_MAX = 4
 """Maximum number of batches in flight, so that sending overlaps with applying."""
 ATTEMPTS_MAX = 6
-"""Maximum attempts per batch. Each gets the full call timeout, so they outlast an election."""
+"""Maximum number of attempts per batch.
+
+Each attempt gets the full call timeout, so together they last longer than an election.
+"""
 IMPORT_ID_CHARS = 100
 """Maximum length of an import id. The id and a batch number together form an idempotency key."""
 
@@ -68,7 +71,8 @@ async def import_file(
         raise InvalidRequest(f"on_error must be 'stop' or 'skip', not {on_error!r:.60}")
     resumes = not dry_run and (kind != "set" or import_id is not None)
     if backend.is_partitioned and resumes and (on_error == "skip" or refused_to is not None):
-        # A rerun would have to look up the skipped lines in a single cluster's history.
+        # A rerun would have to look up the skipped lines in the history, which works only with a
+        # single cluster.
         raise InvalidRequest(
             "an import into a partitioned inventory cannot skip lines or write them to a file; "
             "find the invalid lines with a dry run and correct them"
@@ -166,7 +170,8 @@ async def _validate(
 async def _was_used(backend: Backend, key: str) -> bool:
     try:
         return await backend.resolve(key, None) is not None
-    except OutcomeUnknown:  # Either only some partitions applied it, or its result has expired.
+    except OutcomeUnknown:
+        # The command was applied in only some partitions, or its result has expired.
         return True
 
 

@@ -286,7 +286,10 @@ def _levels(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
 
 
 def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
-    """Build one operation from all rows, because a later command would overwrite earlier counts."""
+    """Build a single operation from all the rows.
+
+    If the rows were split across commands, later counts would overwrite earlier ones.
+    """
     counted: dict[str, int] = {}
     for row in rows:
         counted[row.sku] = counted.get(row.sku, 0) + row.quantity

@@ -64,7 +64,7 @@ class Batch:
     number: int
     rows: Sequence[ImportRow]
     part: str = ""
-    """Suffix of the idempotency key for a part of a batch that was too large for one command.
+    """Suffix that is added to the idempotency key when a batch is too large and must be split.
 
     Only batches of items are split. A rerun may split them differently and apply them again, which
     is harmless.
@@ -92,7 +92,11 @@ class Import:
         keeps_problems: bool,
         claims: Claims | None,
     ) -> None:
-        """See `Tally` for `keeps_problems`. `claims` belong to the caller's credential, if any."""
+        """Set up the import.
+
+        `keeps_problems` is passed to `Tally`. `claims` are the claims of the caller's credential,
+        or None if there is no credential.
+        """
         self._claims = claims
         self.kind = kind
         # Setting a level again is harmless, but a delivery must not be recorded twice.
@@ -114,7 +118,9 @@ class Import:
         self.preview = Preview(kind.name, checks_stock=False)
         self.has_preview = False
         self.is_rerun = False
-        """Whether an earlier run applied part of this import, possibly for items since deleted."""
+        """Whether an earlier run applied part of this import. Its items may since have been
+        deleted.
+        """
         self.has_id_conflict = False
         """Whether an earlier run with this id sent different rows. If so, nothing more is sent."""
         self._seq = 0
@@ -255,7 +261,8 @@ class Import:
                 yield Batch(number, kept)
                 continue
             if active and self.tally.keeps_problems:
-                yield Batch(number, ())  # Its key must be consumed. See `placeholder`.
+                # The batch's idempotency key must still be consumed. See `placeholder`.
+                yield Batch(number, ())
 
     def new_items(self, batch: Batch) -> list[str]:
         """Return the SKUs that must be created before this batch of levels is sent."""
@@ -373,7 +380,7 @@ class Import:
         if isinstance(error, InsufficientStock):
             self._reject_shortages(batch.rows, error.shortages)
         elif self.tally.rejected.keys().isdisjoint([row.line for row in batch.rows]):
-            # Errors quote the SKU.
+            # Find the rows at fault by looking for their SKUs in the error message.
             keys = {key_of(row) for row in rows if repr(row.sku) in str(error)}
             for row in [row for row in batch.rows if key_of(row) in keys] or rows:
                 self.tally.reject(row.line, error.code, str(error))
@@ -383,7 +390,7 @@ class Import:
         return evolve(batch, rows=rest) if rest else None
 
     def reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """Record the outcome of a batch whose key an earlier run used with different rows."""
+        """Record a batch's outcome when an earlier run sent different rows under the same key."""
         affected = _affected_keys(effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
         (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]

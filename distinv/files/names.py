@@ -46,7 +46,8 @@ class Names:
         self.items: dict[str, ItemRow | None] = dict.fromkeys(skus)
         """The item for each SKU, or None if it has not been found.
 
-        Only `unit`, `scale` and `discontinued` are reliable, because similar items share one row.
+        Only `unit`, `scale` and `discontinued` are reliable, because items that agree in these
+        fields may share one `ItemRow`.
         """
         self._shared_rows: dict[str, ItemRow] = {}
         self._found = 0

@@ -21,9 +21,10 @@ _SAMPLED_ROWS = 1_000
 """Number of rows whose unused columns are checked for decimal separators and location names."""
 _READERS_MAX = 256
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
-"""Length to which an inherited value is truncated.
+"""Maximum length of a value that a row inherits from an earlier row.
 
-An overlong value still exceeds its limit after truncation, but is cheap to reject in each row.
+A longer value is truncated. It is then still too long to be valid, but is cheap to reject in each
+row.
 """
 
 
@@ -114,9 +115,9 @@ def _first(cells: Sequence[Any], positions: Sequence[int]) -> Any:
 
 
 def _by_location(row: Row, columns: Columns, cells: Sequence[Any], written: int) -> Iterator[Row]:
-    """Yield one row per location column, skipping columns beyond the `written` cells.
+    """Yield one row per location column, or a single row if the line has no such cells.
 
-    At least one row is always yielded.
+    `written` is the number of cells that the line actually has. Later columns are skipped.
     """
     present = [each for each in columns.by_location.items() if min(each[1]) < written]
     for location, positions in present or [next(iter(columns.by_location.items()))]:
@@ -196,7 +197,7 @@ class Table:
 
     @property
     def is_plain(self) -> bool:
-        """Whether every column in use is headed by distinv's own column name."""
+        """Whether all the columns in use have distinv's own column names as their headings."""
         return self._has_plain_keys if self.is_json else self._reader.is_plain
 
     @property
@@ -218,7 +219,8 @@ class Table:
         reader = self._reader
         width, amount = len(self.headings), self.wanted.amount
         name = stray = location = ""
-        # One of these names in an ignored column suggests an unrecognized location column.
+        # If an ignored column contains one of these names, it is probably a location column that
+        # was not recognized.
         other_locations = frozenset(self.locations if "location" in self.wanted.all else ()) - {
             MAIN
         }

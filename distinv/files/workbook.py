@@ -63,7 +63,10 @@ def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) ->
 
 
 def _interpreter() -> str | None:
-    """Find a Python interpreter, which `sys.executable` is not under uWSGI or when frozen."""
+    """Return the path of a Python interpreter, or None if none is found.
+
+    Under uWSGI or in a frozen application, `sys.executable` is not an interpreter.
+    """
     if getattr(sys, "frozen", False):
         return None
     if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):

@@ -100,7 +100,7 @@ def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) 
             f"it unpacks to {size:,} bytes, and the limit for a file of its size is "
             f"{unpacked_bytes_max(file_bytes):,}. Save the table as CSV UTF-8"
         )
-    restrict(size)  # An archive that understates its size runs into these limits.
+    restrict(size)  # These limits also stop an archive that understates its size.
     if is_export:
         yield "export", None
     file.seek(0)
@@ -175,7 +175,8 @@ def main(wanted: str | None) -> None:
         records = load_untrusted(sys.stdin.buffer, wanted, _resource_limiter())
     for record in records:
         pickle.dump(record, sys.stdout.buffer)
-        sys.stdout.buffer.flush()  # This lets the parent name the sheet after an abort.
+        # If this process aborts, the parent can still report which sheet was being read.
+        sys.stdout.buffer.flush()
 
 
 def _resource_limiter() -> Callable[[int], None]:

@@ -68,7 +68,8 @@ def distinv_storages() -> Mapping[str, StorageFactory]:
     from distinv.storage.journal import journal_storage
     from distinv.storage.memory import MemoryStorage
 
-    # "memory" is for tests. A server that stops loses its promises, so it needs a new id.
+    # The "memory" storage is for tests. A server that uses it forgets its election promises when it
+    # stops, so it must restart with a new id.
     return {"journal": journal_storage, "memory": lambda context: MemoryStorage()}
 
 

@@ -27,7 +27,10 @@ from distinv.runtime.observers import CommandAnswered, Synced
 _TRACE_ID_BYTES = 16
 _SPAN_ID_BYTES = 8
 _SYNCS_KEPT = 64
-"""Number of recent syncs to keep. A reply follows the sync of its entry within a few syncs."""
+"""Number of recent journal syncs to remember.
+
+Only a few more syncs happen between the sync of a command's entry and the reply.
+"""
 
 
 class Tracing:
@@ -130,7 +133,10 @@ class _ServerSpans:
         span.end(wall_ns(command.end_us))
 
     def _steps(self, command: CommandAnswered) -> Iterator[tuple[str, int, int]]:
-        """Yield the child spans: the first sync of the command's entry, and the time after it."""
+        """Yield a command's child spans: one for syncing its entry, and one for the time after.
+
+        The sync is the first one that includes the entry.
+        """
         for sync in self._syncs:
             if sync.index >= command.index and sync.start_us >= command.start_us:
                 yield "sync journal", sync.start_us, sync.end_us

@@ -152,7 +152,8 @@ class _PathHandler:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         start_s, request, headers = perf_counter(), Request(scope, receive), headers_of(scope)
         operation = self.operations["GET" if request.method == "HEAD" else request.method]
-        # If credentials are not accepted, the header belongs to an enclosing application's login.
+        # If this application does not accept credentials, ignore the Authorization header, which is
+        # then meant for an enclosing application.
         authorization = headers.get("authorization") if self.access.takes_credentials else None
 
         async def respond(response: Response) -> None:
@@ -200,7 +201,8 @@ class _PathHandler:
             if call.idempotency_key != unquoted(sent_key):
                 self.keys.may_be_applied(unquoted(sent_key))
         if operation.media != _JSON:
-            # Streams and files have no ETag. Start one only if its body will be sent.
+            # Streams and files have no ETag, so the conditions can be checked first. Run the
+            # operation only if the response body will be sent.
             empty = answer_query(call.conditions, Response(media_type=operation.media))
             if request.method == "HEAD" or empty.status_code == 304:
                 return empty

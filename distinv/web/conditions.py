@@ -69,7 +69,10 @@ class Conditions:
         return self.if_match is not None or self.if_none_match is not None
 
     def passes_if_match(self, tag: str | None) -> bool:
-        """Compare with the ETag of a resource that exists. A weak ETag never matches."""
+        """Return whether an existing resource with ETag `tag` satisfies If-Match.
+
+        A weak ETag never matches a listed ETag.
+        """
         if self.if_match is None or self.if_match == ANY:
             return True
         if tag is None or tag.startswith("W/"):
@@ -80,7 +83,10 @@ class Conditions:
         )
 
     def passes_if_none_match(self, tag: str | None) -> bool:
-        """Compare weakly with the ETag of a resource that exists."""
+        """Return whether an existing resource with ETag `tag` satisfies If-None-Match.
+
+        ETags are compared weakly.
+        """
         listed = [each.removeprefix("W/") for each in self.if_none_match or ()]
         return self.if_none_match != ANY and (tag is None or tag.removeprefix("W/") not in listed)
 
@@ -91,7 +97,7 @@ class Conditions:
         return self.passes_if_match(tag) and self.passes_if_none_match(tag)
 
     def versions(self) -> list[int | None]:
-        """Return each `if_version` with which the request's command may be sent."""
+        """Return the values of `if_version` that these conditions allow for the command."""
         if self.if_match is None or self.if_match == ANY:
             return [0 if self.if_none_match == ANY else None]
         return [each for each in map(_version_in, self.if_match) if each is not None]
@@ -181,10 +187,10 @@ async def send_if_met(
     *,
     has_if_version: bool = True,
 ) -> T:
-    """Call `send` with an `if_version` if the conditions hold. Raises StaleVersion otherwise.
+    """Call `send` with an `if_version` if the conditions hold, or else raise StaleVersion.
 
-    The version always comes from the request and never from `read`: a retry must be the same
-    command as its first attempt, to get that attempt's result.
+    The version always comes from the request and never from `read`, because a retry gets the result
+    of the first attempt only if it sends exactly the same command.
     """
     versions = conditions.versions()
     if not conditions or (has_if_version and conditions.need_only_a_version()):

@@ -88,7 +88,10 @@ def _one_of(name: str, *known: str) -> Any:
 
 
 async def _read(path: Path) -> AsyncGenerator[bytes, None]:
-    """Stream an export, then delete it. Each request has its own file, so none can be resumed."""
+    """Stream an export file, then delete it.
+
+    A download cannot be resumed, because each request creates its own file.
+    """
     try:
         async with await anyio.open_file(path, "rb") as file:
             while part := await file.read(PART_BYTES):

@@ -96,10 +96,9 @@ class AnonymousPolicy:
         self.check_host(headers)
 
     def check_host(self, headers: Headers, *, or_address: bool = False) -> None:
-        """Raise RequestError for a Host that is not allowed, to prevent DNS rebinding.
+        """Raise RequestError if the Host header is not allowed. This prevents DNS rebinding.
 
-        With `or_address`, also accept any IP address, since another site cannot use one as its
-        name.
+        With `or_address`, also accept any IP address, because DNS rebinding requires a host name.
         """
         host = headers.get("host", "")
         name = _name_in(f"//{host}")
@@ -117,7 +116,8 @@ class AnonymousPolicy:
 
 
 def _sign_of_proxy(scope: Scope, headers: Headers) -> str | None:
-    if scope.get("http_version") in ("0.9", "1.0"):  # By default, this is the only sign of nginx.
+    # By default, nginx reveals itself only by using an old HTTP version.
+    if scope.get("http_version") in ("0.9", "1.0"):
         return f"HTTP/{scope['http_version']}"
     return next((f"{name:.40}" for name in headers if name.startswith(_PROXY_HEADERS)), None)
 

@@ -42,7 +42,7 @@ def key_as_sent(headers: Mapping[str, str]) -> str | None:
 
 
 def unquoted(key: str) -> str:
-    """Return the content of a structured-field string (RFC 8941), and any other key as it is."""
+    """Unquote a key that is a structured-field string (RFC 8941). Other keys are unchanged."""
     found = _QUOTED.fullmatch(key)
     return _ESCAPE.sub(r"\1", found[1]) if found else key
 
@@ -55,7 +55,8 @@ async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = Fa
     """Return the key without its quotes, unless an older release stored it with them."""
     key = unquoted(sent)
     if key != sent:
-        # An import stores one key per batch, and batch 0 or batch 1 always has one.
+        # An import stores a key for each batch. If the import has run, the key of batch 0 or batch
+        # 1 exists.
         for stored in (f"{sent}:0", f"{sent}:1") if is_import else (sent,):
             if await is_stored(client, stored):
                 return sent

@@ -115,7 +115,7 @@ class Call:
         )
 
     async def send_and_warn(self, command: calls.Call[V]) -> V:
-        """Send a command, and warn if the default of `sellable` reopens a closed location."""
+        """Send a command, and warn if it reopens a location because `sellable` was omitted."""
         value, accepted = await backend_of(self.client).send(with_outcome(command), None)
         closed = {row.name for row in accepted.locations if not row.sellable}
         sellable = {row.name: row.sellable for row in accepted.locations}
@@ -194,7 +194,8 @@ def query(
 ) -> None:
     """Register a query. Its first argument may be in the path; the rest are fields of `kind`.
 
-    `summary` is for the OpenAPI document, and defaults to that of the builder's docstring.
+    `summary` appears in the OpenAPI document. It defaults to the first line of the builder's
+    docstring.
     """
 
     async def run(call: Call, query: ReadQuery) -> Any:
@@ -464,7 +465,7 @@ async def outcome(call: Call) -> Outcome:
 
 
 _encode = msgspec.json.Encoder(enc_hook=dict).encode
-"""msgspec supports attrs classes natively; the hook handles mappings other than dict."""
+"""JSON encoder. msgspec handles attrs classes itself; the hook converts other mappings to dicts."""
 
 
 def as_json(value: Any) -> bytes:

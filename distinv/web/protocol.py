@@ -90,7 +90,8 @@ class HttpProtocol(HttpToolsProtocol):
             try:
                 return self.parser.feed_data(data)
             except httptools.HttpParserUpgrade as upgrade:
-                # RFC 9110, 7.8 lets a server ignore the offer, so parse the request without it.
+                # A server may ignore the Upgrade header (RFC 9110, section 7.8), so parse the
+                # request again without it.
                 data = self._head_without_upgrade() + data[upgrade.args[0] :]
                 self.parser = httptools.HttpRequestParser(self)
             except httptools.HttpParserError as error:
@@ -137,7 +138,10 @@ class HttpProtocol(HttpToolsProtocol):
             super().on_message_complete()
 
     def _reject(self, rejection: RequestError) -> None:
-        """Close the connection, making sure that the error is not read as another response."""
+        """Reject an invalid request and close the connection.
+
+        The error is sent only if the client cannot mistake it for part of another response.
+        """
         self._is_broken = True
         cycle = self.cycle
         is_open = cycle is not None and not cycle.response_complete

@@ -75,7 +75,7 @@ class ItemChange(Body):
 
 class LocationChange(Body):
     sellable: bool | None = calls.IMPLICIT_TRUE
-    """Null creates a sellable location, but leaves an existing one unchanged."""
+    """If null, a missing location is created as sellable, and an existing one is unchanged."""
 
 
 class HandOver(msgspec.Struct, forbid_unknown_fields=True):
@@ -96,7 +96,10 @@ class Removal(Promotion):
 Builder: TypeAlias = Callable[..., calls.Call[Any]]
 
 _NOT_AS_IN_PYTHON = {("set_on_hand", "quantity"): "on_hand", ("adjust", "delta"): ""}
-"""JSON names of arguments that differ from Python; empty if HTTP does not offer the argument."""
+"""Arguments whose JSON name differs from their Python name.
+
+An empty JSON name means that the argument is not available over HTTP.
+"""
 _bodies: dict[str, tuple[type[Body], object]] = {}
 
 

@@ -33,7 +33,7 @@ EVENT_STREAM = "text/event-stream"
 STREAMS_MAX = 2_000
 BATCHES_KEPT = 8
 PAUSE_PER_STREAM_S = 0.0008
-"""Pause between batches, per open stream.
+"""Time that each open stream adds to the pause between batches.
 
 Each batch costs one write per stream, so with many streams the batches are fewer and larger.
 """
@@ -109,7 +109,7 @@ def _event(change: Change | Progress) -> bytes:
 
 
 class _Batch:
-    """The changes after `start` up to `end`, which may be none."""
+    """A possibly empty batch of changes, from just after `start` up to `end`."""
 
     def __init__(self, shared: Watch, history: History) -> None:
         self.start = shared.token.position
@@ -118,7 +118,10 @@ class _Batch:
         self._encoded: dict[Hashable, bytes] = {}
 
     def events(self, after: HistoryPosition, own: Watch, filter_key: Hashable) -> bytes:
-        """Return the encoded events that pass the filter of `own`, cached by `filter_key`."""
+        """Return the encoded events that pass the filter of `own`, the stream's own watch.
+
+        The result is cached, and shared by streams with the same position and `filter_key`.
+        """
         key = after, filter_key
         if key not in self._encoded:
             passed = [

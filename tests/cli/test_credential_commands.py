@@ -46,7 +46,7 @@ def test_credential_is_created_and_shown(distinv: CommandLine, key: str, tmp_pat
     assert f"fingerprint: {fingerprint_of(key)}" in shown
 
 
-def test_repeated_may_options_accumulate(distinv: CommandLine, key: str) -> None:
+def test_may_option_can_be_repeated_to_add_rights(distinv: CommandLine, key: str) -> None:
     made = distinv("credential", "x", "--may", "read", "--may", "sell", "--key", key, "--json")
     assert made.json["may"] == ["read", "sell"]
 
@@ -117,7 +117,7 @@ def test_credential_reports_invalid_arguments(
     assert ran.err.count("\n") == 1
 
 
-def test_credential_cannot_create_credentials(
+def test_credential_cannot_be_used_to_create_credentials(
     distinv: CommandLine, key: str, tmp_path: Path
 ) -> None:
     path = tmp_path / "till-7.key"

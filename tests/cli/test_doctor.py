@@ -171,7 +171,7 @@ def renewed(node: int, name: str, role: str) -> StatusReply:
     return replace(reply(4, role), node=node, name=name)
 
 
-def test_doctor_does_not_ask_to_restart_servers_that_lost_data() -> None:
+def test_doctor_does_not_suggest_restarting_servers_that_lost_data() -> None:
     """Containers without a volume are already running again, as new servers."""
     replies = [reply(2, "follower"), renewed(8, "north", "learner"), renewed(9, "east", "blank")]
     problem = texts(diagnose("shop", replies), good=False)[0]
@@ -206,7 +206,7 @@ def test_doctor_reports_a_majority_without_a_leader() -> None:
     assert "check the logs and disks of south, east, and that they can reach each other" in problem
 
 
-def test_doctor_reports_a_leader_that_only_followers_reach() -> None:
+def test_doctor_reports_a_leader_that_only_its_followers_can_reach() -> None:
     (problem, _) = texts(
         diagnose("shop", [reply(2, "follower", leader=1), reply(3, "follower", leader=1)]),
         good=False,
@@ -231,7 +231,7 @@ def test_unknown_leader_is_named_by_its_id() -> None:
     assert problem.text.endswith("Check that this machine can reach it")
 
 
-def test_followers_without_a_quorum_are_no_evidence_of_a_leader() -> None:
+def test_followers_without_a_quorum_do_not_prove_there_is_a_leader() -> None:
     replies = [
         reply(2, "follower", leader=1, no_quorum_us=400_000),
         reply(3, "follower", leader=1, no_quorum_us=400_000),

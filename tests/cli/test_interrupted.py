@@ -87,7 +87,7 @@ def test_interrupted_import_can_be_repeated(
     assert shop("level", "int-import", "--json").json["on_hand"] == 11
 
 
-def test_import_without_servers_advises_repeating_it(distinv: CommandLine, tmp_path: Path) -> None:
+def test_import_advises_a_retry_if_no_server_responds(distinv: CommandLine, tmp_path: Path) -> None:
     file = tmp_path / "delivery.csv"
     file.write_text("sku,quantity\na,1\n")
     nobody = ("--cluster", "nobody-here", "--beacon-port", str(free_port()), "--timeout", "0.1")

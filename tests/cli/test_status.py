@@ -37,7 +37,7 @@ def survivors() -> ClusterStatus:
     return cluster_status(replies, {1: ("10.0.0.1", 4747)})
 
 
-def test_status_has_votes_and_the_time_without_a_quorum() -> None:
+def test_status_reports_voters_and_the_time_without_a_quorum() -> None:
     found = {each.name: each for each in survivors().servers}
     assert {name: each.votes for name, each in found.items()} == {
         "north": True,

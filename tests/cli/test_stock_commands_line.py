@@ -272,7 +272,7 @@ def test_parse_line_requires_a_whole_number(text: str) -> None:
         parse_line("a")
 
 
-def test_locations_put_warns_only_when_its_default_reopens(shop: CommandLine) -> None:
+def test_locations_put_warns_only_if_it_reopens_a_location_implicitly(shop: CommandLine) -> None:
     for flags, sellable, warns in (
         (["--if-missing"], True, False),
         (["--not-sellable"], False, False),

@@ -184,7 +184,7 @@ def test_watch_exits_when_its_reader_closes_the_pipe(watching: Watching, backend
     assert process.wait() == 128 + signal.SIGPIPE
 
 
-def test_watch_prints_a_row_per_order_of_an_execute(
+def test_watch_prints_a_row_for_each_order_in_one_command(
     shop: CommandLine, one_server: ServerProcesses
 ) -> None:
     stocked(shop, "w-two")

@@ -55,7 +55,7 @@ def look(*path: Path) -> dict[str, list[object]]:
     return answer
 
 
-def test_example_election_is_found_and_nominates(site: Path) -> None:
+def test_example_election_is_found_and_nominates_a_leader(site: Path) -> None:
     answer = look(site, ROOT)
     assert ["election", "lowest-load", "distinv-lowest-load-election 1.0.0"] in answer["listing"]
     assert answer["nominates"] == [1]
@@ -67,7 +67,7 @@ def test_example_election_is_unknown_unless_installed() -> None:
     assert b"unknown election 'lowest-load'; choose one of: bully, ring" in raised.value.stderr
 
 
-def test_building_leaves_nothing_in_the_source_tree(site: Path) -> None:
+def test_building_the_example_leaves_its_source_tree_clean(site: Path) -> None:
     kept = sorted(path.name for path in PACKAGE.iterdir() if path.name != "__pycache__")
     assert kept == [
         "README.md",

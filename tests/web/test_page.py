@@ -101,7 +101,7 @@ async def test_unchanged_view_returns_304(shop, path):
     assert (await shop.get(path, if_none_match=version)).status == 200
 
 
-async def test_form_is_booked_once_and_keeps_rejected_input(shop):
+async def test_form_is_applied_once_and_keeps_its_input_if_rejected(shop):
     for notice in ("Booked: +3.", "not booked again"):
         done = await shop.post(MUG, action="receive", quantity="3", key="a")
         assert notice in await shop.text(done.headers["location"])
@@ -150,7 +150,7 @@ async def test_page_escapes_user_text(shop):
         assert "&#34;&gt;&lt;i&gt;{0}" in html
 
 
-async def test_page_allows_only_links_from_other_sites(shop):
+async def test_other_sites_can_link_to_the_page_but_not_submit_forms(shop):
     shop.headers = {"sec_fetch_site": "cross-site", "sec_fetch_mode": "navigate"}
     assert (await shop.get("/")).status == 200
     assert (await shop.post(MUG, quantity="1")).status == 403

@@ -89,7 +89,7 @@ async def test_metrics_are_not_served_under_a_foreign_host_name(needs_credential
 
 @in_virtual_time
 @pytest.mark.parametrize("key", [new_key(), KEY], ids=["foreign", "revoked"])
-async def test_invalid_credential_sees_no_server_address(key):
+async def test_server_addresses_are_hidden_if_the_credential_is_invalid(key):
     async with shop() as app, app.router.lifespan_context(app):
         await Caller(app)("PUT", "/revocations/ann")
         call = Caller(app, authorization=f"Bearer {token(key)}")

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.anyio
 @pytest.mark.parametrize(
     "headers", [{"content_length": "99"}, {"transfer_encoding": "chunked", "upgrade": "h2c"}]
 )
-async def test_no_operation_runs_without_its_announced_body(call, headers):
+async def test_every_operation_rejects_an_incomplete_body(call, headers):
     before = await last_seq(call)
     for operation, path, _ in every_request():
         rejected = await call(operation.method, path, **headers)

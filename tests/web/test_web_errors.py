@@ -107,7 +107,7 @@ async def test_oversized_body_returns_413(call: Caller, monkeypatch: pytest.Monk
     assert (await call("POST", "/imports/receive", body=bytes(11))).status == 413
 
 
-async def test_stream_over_the_limit_returns_503(
+async def test_opening_too_many_streams_returns_503(
     distinv_cluster: MemoryCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(app, "STREAMS_MAX", 1)

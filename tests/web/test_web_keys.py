@@ -124,7 +124,7 @@ async def test_retry_after_a_504_never_returns_503(shop, key, monkeypatch):
     assert await shop.client.available("MUG") == 4
 
 
-async def test_retry_stays_unknown_if_its_precondition_cannot_be_checked(shop, key):
+async def test_retry_returns_504_if_its_precondition_cannot_be_checked(shop, key):
     await lose_quorum(shop)
     for headers in {}, {"if_match": "*"}:
         put = await shop.call("PUT", "/items/MUG", {}, idempotency_key=key, **headers)

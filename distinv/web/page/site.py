@@ -39,7 +39,7 @@ View = Callable[[Visit], Awaitable[Response]]
 CONFIRM_EVERY_S = 1.0
 """Interval between credential checks. A revoked credential can see the page for this long."""
 _OPEN_PAGE_S = 2.0
-"""A page counts as open if its credential was confirmed within this time."""
+"""A visitor's page counts as open for this long after their credential was last confirmed."""
 _YEAR_S = 365 * 24 * 3600
 _FIELDS_MAX = 20
 _STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "image/svg+xml"}
@@ -139,7 +139,10 @@ class Site:
             return visit.render("sign_in", 403, problem="" if token is None else problem)
 
     async def _confirm(self, client: InventoryClient) -> Claims | None:
-        """Return the claims as confirmed by a server, since those in the file can be edited."""
+        """Ask a server to confirm the visitor's claims, and return them.
+
+        The claims in the credential file cannot be trusted, because the file can be edited.
+        """
         known = self._confirmed.get(client)
         if known is not None and anyio.current_time() - known[1] < CONFIRM_EVERY_S:
             return known[0]

@@ -105,7 +105,10 @@ class Visit:
     # --- responses ----------------------------------------------------------------------------
 
     def is_unchanged(self, *shown: object) -> bool:
-        """Set the ETag from `shown` and the cluster state; return whether the browser has it."""
+        """Return whether the browser already has the current version of the page.
+
+        This also sets the page's ETag, which is derived from `shown` and the cluster state.
+        """
         stock = self.stock
         state = shown, stock.is_current, stock.leader_changes, self.language.code
         servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
@@ -126,7 +129,7 @@ class Visit:
             self._problem, self._status = error.detail, error.status
             return
         if isinstance(error, errors.OutcomeUnknown):
-            # A scan is sent under a different key, derived from this one.
+            # Record the form's key here, because a scan is sent under a different, derived key.
             self._keys.may_be_applied(key)
         self._problem, self._status = self.explain(error), status_of(error)
 
