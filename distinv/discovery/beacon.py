@@ -30,9 +30,12 @@ from distinv.transport.resolve import is_loopback, resolve
 
 LOOPBACK_BROADCAST = "127.255.255.255"
 _LOCAL_BROADCAST = "255.255.255.255"
-"""Fallback for systems that do not list their interfaces. It goes out on only one of them."""
+"""The broadcast address to use if the system does not list its interfaces.
+
+A datagram sent to this address goes out on only one interface.
+"""
 _ANY = "0.0.0.0"
-"""Lets the system choose the interface."""
+"""The wildcard address, which lets the system choose the interface."""
 
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams

@@ -59,7 +59,7 @@ def _can_bind(host: str) -> bool:
 
 
 class ReachabilityCheck:
-    """Polled by a discovery to log changes in reachability. Warnings repeat every minute."""
+    """Logs changes in reachability when a discovery polls it. Warnings repeat every minute."""
 
     def __init__(self, context: DiscoveryContext) -> None:
         self._host = context.address[0] if context.address is not None else "0.0.0.0"

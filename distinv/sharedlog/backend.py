@@ -61,7 +61,7 @@ class _RelayClientHandler(ClientHandler):
 
     def on_installed(self, machine: Machine) -> None:
         super().on_installed(machine)
-        self._waiting.clear()  # Outcomes are unknown, as the sessions may have ended.
+        self._waiting.clear()  # The outcomes are unknown, as the sessions may have ended.
 
 
 def _check_size(check_command: CheckCommand, command: bytes) -> Checked:

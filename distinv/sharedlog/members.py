@@ -15,7 +15,10 @@ class Member(NamedTuple):
     """Index that the server had read up to when it wrote its latest record."""
     seen_us: int
     clock_offset_us: int
-    """The server's `latest_us` minus our monotonic clock. It is too low by the record's age."""
+    """The server's `latest_us` minus the time on our monotonic clock.
+
+    This underestimates the true offset by the age of the record.
+    """
 
 
 class Members:

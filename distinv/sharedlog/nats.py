@@ -208,7 +208,8 @@ class NatsLog:
         try:
             return await connection.store(stream, subject, data, headers)
         except PayloadRejected:
-            # Only a new connection reveals the current limit, which may have changed either way.
+            # The limit may have been raised or lowered, and only a new connection reveals its
+            # current value.
             probe = connection
             with suppress(LogUnavailable):
                 probe = await self._hosts.connect(self._connect_to_host)
@@ -368,6 +369,6 @@ class NatsLog:
     def _problem(self, text: str) -> Exception:
         """Return the exception for a configuration problem.
 
-        If the settings worked before, it is LogUnavailable, so that the server keeps running.
+        If the settings have worked before, return LogUnavailable so that the server keeps running.
         """
         return LogUnavailable(text) if self._has_worked else ConfigError(text)

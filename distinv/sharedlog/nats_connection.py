@@ -20,15 +20,18 @@ from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.nats_settings import read_credentials, split_host
 
 RESPONSE_TIMEOUT_S = 2.0
-"""Request timeout.
+"""Timeout for a request.
 
-A request that reaches no leader gets no reply, so this adds to failover time.
+A request that does not reach a leader gets no reply, so a failover can be delayed by this long.
 """
 NO_RESPONDERS = 503
 HEADER_BYTES = 100
 """Upper bound on the size of distinv's message headers, which count toward the payload."""
 _PAYLOAD_BYTES_MIN = 2_048
-"""Smallest usable max_payload. Every JetStream API call and every record without commands fits."""
+"""Smallest usable max_payload.
+
+It is large enough for any JetStream API call, and for any record that contains no commands.
+"""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
 """Errors that different OpenSSL versions report when they receive a plain-text greeting."""
 

@@ -130,10 +130,11 @@ async def open_postgresql(context: LogContext) -> SharedLog:
 
 
 class _Appended(NamedTuple):
-    """One of this server's appends that PostgreSQL has acknowledged.
+    """An append by this server that PostgreSQL has acknowledged.
 
-    When the local reader receives exactly this notification, it delivers the record without a
-    query. Readers of earlier releases take the record from the notification itself.
+    When the local reader receives the notification for exactly this append, it delivers the record
+    without a query. Readers that run an earlier release take the record from the notification
+    itself.
     """
 
     record: LogRecord
@@ -278,7 +279,7 @@ class PostgresqlLog:
 
     def _failed(self, connection: Connection, error: Exception) -> Exception:
         self._connector.failed(connection)
-        self._close_idle()  # Each idle connection would cost another timeout.
+        self._close_idle()  # Trying each idle connection would cost another timeout.
         return error if connection.read_only else LogUnavailable(str(error))
 
     def _close_idle(self) -> None:

@@ -255,7 +255,8 @@ class Connector:
             await connection.script(f"LISTEN {channel}")
             await other.script(f"NOTIFY {channel}")
         await connection.wait_for_notification(_POOLER_S)
-        await connection.script(f"UNLISTEN {channel}")  # A late notification precedes the reply.
+        # A late notification arrives before this reply.
+        await connection.script(f"UNLISTEN {channel}")
         if not connection.notifications:
             raise ConfigError(
                 f"{host} is a pooler that shares sessions between clients; connect directly, or "
@@ -318,7 +319,8 @@ def _parse(url: str) -> dict[str, str]:
 
 
 def _hosts_of(options: dict[str, str]) -> list[Host]:
-    # The invalid value stops libpq right after it has read the environment and the service file.
+    # This deliberately invalid value makes libpq stop right after it has read the environment and
+    # the service file.
     probe = _start(options, target_session_attrs="do-not-connect")
     found = {option.keyword: option.val or b"" for option in probe.info}
     problem = _line(probe.error_message)

@@ -62,7 +62,7 @@ _BACKLOG_ENTRIES = 256
 _RECORD_BYTES = 200
 """Approximate storage used by a record in the service, excluding its batch."""
 _SMALL_BATCH_BYTES = 1_000
-"""Size up to which a batch's repeated failures are not blamed on its size."""
+"""Batches up to this size are never assumed to be too large, even if they fail repeatedly."""
 _RECOVERY_ADVICE = (
     "This server has stopped, and its data directory holds every command that it acknowledged. "
     "Check that the URL points to the right log. If it does, create a new log from the most "
@@ -139,12 +139,15 @@ class Relay(Sequencer):
         self._announce_at = now
         """Time at which to append a record even if there are no client requests."""
         self._appending: int | None = None
-        """Index of the last record read when the current append started, or None if idle."""
+        """Index of the last record that had been read when the current append started.
+
+        None if no append is in progress.
+        """
 
         self._following = False
         self._connected = False
         self._working_since: int | None = None
-        """Time since which this relay's records have been read back on time, or None."""
+        """Start of the current period in which every record was read back promptly, or None."""
         self._serve_from = 0
         """Index of the entry that must be applied before the relay starts serving."""
         self._stopping = False
@@ -324,9 +327,9 @@ class Relay(Sequencer):
             self.emit(events.ReadFailed((event.request_id,), "no_leader"))
 
     def _on_tick(self, event: events.Tick) -> None:
-        """Append a record for a due timer.
+        """Append a record because a timer is due.
 
-        This is throttled, because the service's clock may reach that time much later.
+        These appends are throttled, because the service's clock may reach the due time much later.
         """
         if self.time_us >= event.due_us or self._ticks.allows(event.due_us, self.now):
             self._announce_at = self.now
@@ -399,7 +402,7 @@ class Relay(Sequencer):
             self._stopping,
             self._lost,
         )
-        pending.send_at = self.now + self.timing.beacon_us  # It is sooner after a failure.
+        pending.send_at = self.now + self.timing.beacon_us  # A failure triggers an earlier resend.
         pending.sends += 1
         self._appending = self.last_record
         self.emit(log_events.AppendRecord(records.encode(envelope)))
@@ -425,7 +428,7 @@ class Relay(Sequencer):
         if len(pending.batch) > _SMALL_BATCH_BYTES and self.now >= pending.overdue_at:
             # The batch may be too large for a limit that the log does not report, or for a slow
             # link.
-            if self._large_batch_failed:  # A first failure is more likely an outage.
+            if self._large_batch_failed:  # The first failure is probably due to an outage.
                 self._batch_bytes_max = len(pending.batch) // 2
             self._large_batch_failed = True
             self._fence(pending)

@@ -95,7 +95,7 @@ async def latest(log: SharedLog, cluster_id: int) -> SnapshotHead | None:
     try:
         return _decode_head(data)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        return None  # Servers that do not need it continue and save a new one.
+        return None  # Servers that do not need this snapshot keep running and save a new one.
 
 
 async def remove_earlier(log: SharedLog, head: SnapshotHead) -> None:

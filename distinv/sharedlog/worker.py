@@ -24,9 +24,9 @@ from distinv.sharedlog.relay import Relay
 T = TypeVar("T")
 
 _TAIL_RECORDS = 256
-"""Number of final records searched for an alarm.
+"""Number of records at the end of the log to search for an alarm record.
 
-An alarm stops readers, so few records follow it.
+An alarm stops every server that reads it, so few records follow it.
 """
 
 
@@ -175,7 +175,8 @@ class LogWorker:
                 return f"a chunk of the log's snapshot is missing. {advice}"
             self._sink.write(offset, chunk)
             offset += len(chunk)
-        while self._relay.applied < self._relay.commit:  # Installing compares it with the store.
+        # The snapshot will be compared with the store.
+        while self._relay.applied < self._relay.commit:
             await self._host.sleep(self._timing.tick_us)
         await self._host.install(head)
         return "the log's snapshot cannot be used" if self._relay.needs_snapshot else ""

@@ -23,7 +23,7 @@ class Files:
             self.make_directory(path.parent)
         path.mkdir(exist_ok=True)
         self.sync_directory(path)
-        with suppress(PermissionError):  # A parent that we cannot open already existed.
+        with suppress(PermissionError):  # If we cannot open the parent, we did not create it.
             self.sync_directory(path.parent)
 
     def open(self, path: Path, flags: int) -> int:

@@ -129,7 +129,9 @@ class _Plan:
             )
         self.base = record
         if position.index < self.origin.index:
-            return  # The scan started after this base. Unless it was a compaction, it fails later.
+            # The scan started after this base. Unless the base came from a compaction, the scan
+            # fails later.
+            return
         if position.index <= self.last.index and self.position(position.index) == position:
             del self.added[: max(0, position.index - self.kept)]
             self.kept = max(self.kept, position.index)

@@ -90,7 +90,7 @@ class Journal:
     _is_opened: bool = field(init=False, default=False)
     """Whether the current segment has a complete write, and therefore an opening record."""
     _spare: Future[Segment] | None = field(init=False, default=None)
-    """The next segment, which may still be being preallocated."""
+    """The next segment. Its preallocation may still be in progress."""
     _oldest: int = field(init=False, default=0)
     """The oldest segment that has not been unlinked or scheduled for unlinking."""
     _dropping: Future[None] | None = field(init=False, default=None)
@@ -294,7 +294,8 @@ class Journal:
         except OSError as error:
             if error.errno not in DISK_FULL:
                 raise
-            # Space may have been freed since. If not, the retry fails before any write.
+            # Space may have been freed in the meantime. If the disk is still full, the retry fails
+            # before any record is written.
             return None
         if sectors <= segment.sectors_left:
             return segment

@@ -239,7 +239,7 @@ class MemoryStorage:
         _, records = self._staged.popleft()
         for record in records:
             self._durable.apply(record)
-            self._torn = False  # Like the journal, report a torn write only until the next one.
+            self._torn = False  # Like the journal, report a torn write only until the next commit.
 
     def _check_usable(self) -> None:
         if self._failure:

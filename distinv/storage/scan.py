@@ -64,7 +64,7 @@ class Scan:
     segment: int = 0
     """The segment in which to continue writing, or 0 if there is none."""
     sector: int = 1
-    """The sector after the last written one. For a segment in an old format, its end."""
+    """The sector after the last written one, or the end of the segment if its format is old."""
     is_opened: bool = False
     """Whether the current segment has a complete write."""
     unused: int = 0

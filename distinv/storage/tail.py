@@ -36,7 +36,10 @@ class Tail:
     node: int | None
     """Id of the server that owns the journal."""
     error: Exception | None
-    """The error that may have left entries unread. A write in progress can look like corruption."""
+    """The error, if any, that may have prevented some entries from being read.
+
+    A write that is still in progress can look like corruption.
+    """
 
 
 def read_tail(directory: Path, after: Position) -> Tail:

@@ -16,7 +16,7 @@ from distinv.transport.resolve import NameNotFound, is_ip_address, is_loopback, 
 
 EVERYWHERE = "0.0.0.0"
 _TIMEOUT_S = 1.0
-"""Timeout for resolving server names in the startup check for unreachable servers."""
+"""Timeout for name lookups while checking at startup that the given servers are reachable."""
 
 
 @frozen
@@ -104,7 +104,7 @@ async def choose_binding(
         None if advertise is None else await _advertised(advertise, allow_remote=allow_remote)
     )
     if advertised is not None and advertised[1]:
-        network = evolve(network, port_explicit=True)  # Only this port is published.
+        network = evolve(network, port_explicit=True)  # Clients are given only this port.
     return Binding(
         evolve(network, host=host), loopback_only=not allow_remote, advertised=advertised
     )

@@ -73,7 +73,10 @@ class GroupSocket:
         return any(joined)
 
     def _join(self, host: str) -> bool:
-        """Join the group on one interface. This is repeated because unplugging undoes it."""
+        """Join the group on one interface.
+
+        This is called repeatedly, because an interface leaves the group when it is unplugged.
+        """
         member = socket.inet_aton(self._group[0]) + socket.inet_aton(host)
         try:
             self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, member)

@@ -30,7 +30,7 @@ from distinv.transport.resolve import is_loopback, resolve
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
 _PROBE = b"\0"
-"""Shorter than any valid datagram, so a receiver drops it immediately."""
+"""The probe's payload. It is shorter than any valid datagram, so a receiver drops it at once."""
 _SO_SNDBUFFORCE = 32
 _SO_RCVBUFFORCE = 33
 _NOT_AN_ADDRESS = (OSError, OverflowError, TypeError, ValueError)
@@ -46,7 +46,9 @@ class UdpStats:
     dropped_full: int = 0
     """Datagrams not sent because the kernel's send buffer was full."""
     dropped_failed: int = 0
-    """Datagrams not sent because of an unreachable host or network, their size, or permissions."""
+    """Datagrams not sent because they were too large, not permitted, or had no reachable
+    destination.
+    """
 
 
 class UdpTransport:
@@ -132,7 +134,7 @@ class UdpTransport:
             except BlockingIOError:
                 break
             except OSError:
-                continue  # This was an ICMP error for an earlier send; reading it cleared it.
+                continue  # This ICMP error was for an earlier send, and is now cleared.
             batch.append((bytes(self._view[:size]), address))
         return batch
 

@@ -27,7 +27,7 @@ class SessionCommand(msgspec.Struct, frozen=True, array_like=True, tag=2):
     number: int
     lowest: int
     command: bytes
-    """The encoded command. Empty if it was cancelled, in which case the number has no effect."""
+    """The encoded command, or empty if it was cancelled. A cancelled command has no effect."""
 
 
 class CloseSession(msgspec.Struct, frozen=True, array_like=True, tag=3):

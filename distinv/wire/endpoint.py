@@ -172,7 +172,8 @@ class Endpoint:
                 found = self._find_untrusted(header, data[HEADER_BYTES:])
                 if found is None:
                     if header.receiver_boot not in (0, self._boot):
-                        raise BadDatagram("earlier process")  # Our earlier run had another key.
+                        # It was sent to an earlier run of this process, which had another key.
+                        raise BadDatagram("earlier process")
                     self._reply_wrong_key(header, address, now)
                     raise BadDatagram("other key")
                 seal, body_offset = found.seal, HEADER_BYTES + found.body_offset
@@ -291,7 +292,7 @@ class Endpoint:
         ]
 
     def _match_peer_seal(self, peer: Peer) -> None:
-        """Reply with the peer's own seal, until it has shown that it has our primary key."""
+        """Use the peer's seal for replies until the peer has shown that it has our primary key."""
         if peer.seal is not self._seal:
             peer.seal = self._sender_auth[0]
 
@@ -329,7 +330,8 @@ class Endpoint:
             for_us = header.receiver_boot != 0 or hello is not None
             self._on_other_address(peer, header.counter, address, now, for_us=for_us)
         if header.receiver_boot == 0:
-            # The sender is verified and this is not a replay, but it names no specific receiver.
+            # The sender is verified and the datagram is not a replay, but the datagram is not
+            # addressed to a specific process.
             return self._unordered_only(chunks, header, address, known=True)
         return None
 
@@ -402,7 +404,7 @@ class Endpoint:
     # --- key mismatches ---------------------------------------------------------------------
 
     def _reply_wrong_key(self, header: Header, address: Address, now: int) -> None:
-        """Report a peer that uses a different key, and send it our fingerprint so it can too."""
+        """Report a key mismatch, and send our fingerprint so that the peer can report it too."""
         theirs = _key_name(header.fingerprint).replace("the key", "the key or credential")
         detail = f"the peer has {theirs}, but this process has {_key_name(self._seal.key_print)}"
         if not self._notice("wrong_key", address, detail, now):
@@ -725,7 +727,10 @@ _SAME_ID = "two processes have the same id: was a data directory copied?"
 
 
 def _hello_of(chunks: Sequence[Chunk]) -> Hello | None:
-    """Return the datagram's Hello, if any. It comes first so that it covers the other chunks."""
+    """Return the datagram's Hello, if any.
+
+    A Hello is always the first chunk, so that it applies to all the other chunks.
+    """
     first = chunks[0] if chunks else None
     return first if isinstance(first, Hello) else None
 

@@ -73,7 +73,7 @@ class Notice:
     address: Address
     detail: str
     rejected: bool = False
-    """Whether the peer rejected our datagram, as opposed to us just receiving one from it."""
+    """True if the peer rejected our datagram, and False if we only received one from the peer."""
 
 
 @frozen

@@ -30,7 +30,7 @@ Two processes use the newest version that both support, and cannot communicate i
 "Versions" in docs/protocol.md lists the changes in each version.
 """
 WRONG_KEY = 1
-"""Flag of an unencrypted, empty datagram that reports the sender's key fingerprint."""
+"""Flag that marks an empty, unencrypted datagram sent to report the sender's key fingerprint."""
 DATAGRAM_BYTES_MAX = 65_535
 """Upper bound on the size of a UDP datagram."""
 RANGES_MAX = 32
@@ -152,7 +152,7 @@ class Hello(msgspec.Struct, frozen=True, gc=False):
 
 
 class RejectStream(msgspec.Struct, frozen=True, gc=False):
-    """Tells the sender that this epoch's stream is unreadable and it must start a new one."""
+    """Tells the sender to start a new epoch, because the stream of this epoch is unreadable."""
 
     epoch: int
 
@@ -230,7 +230,10 @@ def packed(chunks: Sequence[bytes], room_bytes: int) -> list[bytes]:
 
 
 def room_after(chunks: Sequence[bytes], room: int, room_bytes: int) -> int:
-    """Return the space left in the last body after packing, if the first has `room` bytes free."""
+    """Return the free space in the last datagram body after `chunks` have been packed.
+
+    The first body starts with `room` bytes free, and each later one with `room_bytes`.
+    """
     for chunk in chunks:
         room = (room if len(chunk) <= room else room_bytes) - len(chunk)
     return room

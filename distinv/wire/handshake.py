@@ -24,7 +24,7 @@ from distinv.wire.frame import PROTOCOL_VERSIONS, Hello, common_protocol, encode
 from distinv.wire.seal import ReplayWindow
 
 _RETIRED_KEPT = 4
-"""Past boot ids to remember: enough to detect two processes that alternate under one id."""
+"""Number of past boot ids to keep. This is enough to detect two processes that share an id."""
 
 
 class HandshakeResult(Enum):

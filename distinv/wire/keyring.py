@@ -242,7 +242,10 @@ class Keyring:
 
 
 def make_box(public: bytes, key: bytes) -> bytes:
-    """Encrypt a cluster key for the owner of `public`. Raises ValueError if that is invalid."""
+    """Encrypt a cluster key for the owner of the public key `public`.
+
+    Raises ValueError if the public key is invalid.
+    """
     own = X25519PrivateKey.generate()
     shared = own.exchange(X25519PublicKey.from_public_bytes(public))
     own_public = own.public_key().public_bytes_raw()

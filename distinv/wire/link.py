@@ -55,7 +55,7 @@ _TIMEOUT_DOUBLINGS_MAX = 10
 _WINDOW_STEP_DIVISOR = 16
 """Each ack restores 1/16 of the full window, so a halved window recovers after eight acks."""
 _MIN_SPLIT_DIVISOR = 4
-"""Do not split a segment to fill a datagram that has room for less than a quarter of one."""
+"""A segment is split to fill a datagram only if at least a quarter of a full segment fits."""
 
 
 NEVER = 1 << 62
@@ -368,7 +368,7 @@ class LinkReceiver:
             self.ask_at = min(self.ask_at, ask_at)
 
     def end_datagram(self, now: int) -> None:
-        """Count a received datagram with data; the third one after a gap triggers a NAK.
+        """Count a received datagram that carried data. The third one after a gap triggers a NAK.
 
         Call this only while there are gaps, that is, while `ask_at` is set.
         """
@@ -396,8 +396,9 @@ class LinkReceiver:
 
     def _due_gaps(self, now: int) -> list[tuple[int, int]]:
         ranges: list[tuple[int, int]] = []
-        # Gaps that are requested together get the same deadline, and those nearly due are included.
-        # Otherwise a peer that never fills a thousand gaps would cost one datagram per gap.
+        # Gaps that are requested together get the same deadline, and gaps that are nearly due are
+        # requested early. Otherwise, if a peer left a thousand gaps unfilled, each gap would be
+        # requested in a datagram of its own.
         again_at: dict[int, int] = {}
         soon = now + self._timing.link_ack_us
         for seq, gap in self._order.gaps.items():

@@ -24,10 +24,16 @@ EncodedMark: TypeAlias = Annotated[bytes, Meta(max_length=_LAYOUT.size)]
 class Mark(NamedTuple):
     log_index: int
     hash_prefix: bytes
-    """Identifies the history for as long as the log keeps that entry."""
+    """Prefix of the hash of the entry at `log_index`.
+
+    It identifies the history for as long as that entry remains in the log.
+    """
     seq: int
     number: int
-    """With `seq`, identifies the last ledger row. Expiries after a command are numbered from 1."""
+    """Identifies the last ledger row, together with `seq`.
+
+    The expiries that follow a command are numbered from 1.
+    """
     checksum: int
     """Checksum of the last ledger row, which identifies the history after log compaction."""
 

@@ -73,7 +73,7 @@ class Beacon(_Message, frozen=True, tag=2):
     mark: EncodedMark = b""
     """On a shared log, the mark up to which the sender has applied the log."""
     forked: Number = 0
-    """In a reply, the receiver's id if its history differs from the sender's."""
+    """The receiver's id, if this beacon is a reply to a server that has a different history."""
 
 
 class IdentityProbe(_Message, frozen=True, tag=3):
@@ -97,7 +97,7 @@ class IdentityConflict(_Message, frozen=True, tag=4):
     boot: Number
     """The sender's boot id."""
     up_us: Number
-    """Time since the sender began participating, or 0 during its own identity check."""
+    """Time since the sender began to take part in the cluster, or 0 during its identity check."""
 
 
 # --- duplicate cluster names (unordered, see `distinv.server.dissolving`) ---------------------
@@ -336,7 +336,10 @@ class SnapshotNeeded(_Message, frozen=True, tag=33):
 
 
 class SnapshotPull(_Message, frozen=True, tag=34):
-    """Requests the next chunk of a snapshot, or of any snapshot beyond index `above`. Unordered."""
+    """Requests the next chunk of a snapshot. Unordered.
+
+    The receiver may instead send any other snapshot whose index is greater than `above`.
+    """
 
     digest: Annotated[bytes, Meta(max_length=HASH_BYTES)]
     """Digest of the snapshot being fetched, or empty if no transfer has started."""
@@ -668,7 +671,9 @@ class Removed(_Message, frozen=True, tag=66):
     stop: bool
     """Whether the receiver asked to leave and should stop, rather than continue as a learner."""
     voters_index: Number
-    """Index of the leader's latest voter set. Only a later set can restore the vote."""
+    """Index of the leader's latest voter set. Only a later set can make the receiver a voter
+    again.
+    """
 
 
 class KeyRequest(_Message, frozen=True, tag=67):

@@ -58,7 +58,7 @@ class Path:
 
     @property
     def is_diagnosed(self) -> bool:
-        """Whether the latest probe has just ruled out random loss as the cause."""
+        """Whether enough probes have just gone unanswered to rule out random packet loss."""
         return self.probes == _PROBES_TO_REPORT
 
     def on_probe_reply(self) -> None:

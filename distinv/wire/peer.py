@@ -27,7 +27,7 @@ from distinv.wire.seal import Seal
 
 _MOVES = 2
 _TIMEOUTS_TO_SUSPEND = 4
-"""Corresponds to about one second of retransmissions."""
+"""Number of timeouts (about one second) after which the link to a client is suspended."""
 
 
 @frozen
@@ -53,7 +53,9 @@ class Peer:
         self.seen_here_at: int | None = None
         """Time of the last datagram from `address`, or None if there was none since it was set."""
         self._seen_elsewhere_at: int | None = None
-        """Time of the first datagram from a different address after `seen_here_at`."""
+        """Arrival time of the first datagram that came from another address since
+        `seen_here_at`.
+        """
         self._moves_left = 0
         self._moves_reset_at = now
         """Time at which `_moves_left` is reset."""

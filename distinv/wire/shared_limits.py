@@ -47,10 +47,13 @@ def are_known(limits: Sequence[Limit]) -> bool:
 
 
 def with_shared_limits(limits: Limits, shared: Sequence[Limit]) -> Limits:
-    """Return `limits` with its shared limits replaced by `shared`, or the same object if equal."""
+    """Return `limits` with its shared limits replaced by `shared`.
+
+    If that changes nothing, the same object is returned.
+    """
     values: dict[str, Any] = {field.name: field.default for field in _FIELDS}
     values |= {_FIELDS[number].name: value for number, value in shared}
-    values["sessions_max"] = max(1, values["sessions_max"])  # Any logged value must be usable.
+    values["sessions_max"] = max(1, values["sessions_max"])  # The log may contain any value.
     found = evolve(limits, **values)
     return limits if found == limits else found
 

@@ -206,7 +206,7 @@ async def test_client_does_not_listen_for_beacons(beacon_port: int) -> None:
             await client.listen(lambda datagram: pytest.fail("a client received a datagram"))
 
 
-async def test_unshared_beacon_port_raises_actionable_error(
+async def test_exclusively_bound_beacon_port_raises_actionable_error(
     beacon_port: int,
 ) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:

@@ -275,7 +275,7 @@ async def test_read_only_log_needs_no_write_or_create_permission():
                 await reader.last_index()
 
 
-async def test_stray_messages_neither_end_follow_nor_add_a_record(nats):
+async def test_stray_messages_do_not_stop_the_reader_or_add_a_record(nats):
     name, seen = secrets.token_hex(8), []
     stream = stream_names(name)[0]
 

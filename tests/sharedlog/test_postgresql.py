@@ -217,7 +217,7 @@ async def test_stray_notifications_neither_add_nor_hide_a_record(empty, monkeypa
     assert seen == [(1, b"first"), (2, b"second"), (3, b"third"), (4, b"fourth")]
 
 
-async def test_record_from_notify_only_writer_is_read_immediately(empty, monkeypatch):
+async def test_record_is_read_immediately_if_its_writer_only_notifies(empty, monkeypatch):
     """Servers of earlier releases notify readers without updating the confirmed index."""
     monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
     seen = []

@@ -103,7 +103,7 @@ async def test_promoted_standby_is_used_despite_stale_pooler_status(postgresql):
         assert await log.get("header") is None
 
 
-async def test_session_sharing_pooler_is_rejected_before_any_set(postgresql, monkeypatch):
+async def test_session_sharing_pooler_is_rejected_before_settings_are_sent(postgresql, monkeypatch):
     monkeypatch.setattr(postgresql_connection, "_POOLER_S", 0)
     async with pooled(postgresql) as (pooler, log):
         pooler.shares = True
@@ -112,7 +112,7 @@ async def test_session_sharing_pooler_is_rejected_before_any_set(postgresql, mon
         assert b"SET" not in pooler.sent  # Other clients would inherit those settings.
 
 
-async def test_pooler_is_rechecked_after_replacing_a_session(postgresql, monkeypatch):
+async def test_pooler_is_rechecked_after_it_replaces_a_session(postgresql, monkeypatch):
     async with pooled(postgresql) as (pooler, _):
         connector = Connector(pooler.url)
         connection = await connector.connect()

@@ -54,7 +54,7 @@ async def test_demo_survives_killed_server_and_log_service_failover(kind):
     assert demo.returncode == 0
 
 
-async def test_cli_restores_to_a_log_and_recovers_after_its_rollback(kind, distinv, tmp_path):
+async def test_cli_restores_to_a_log_and_recovers_from_a_log_rollback(kind, distinv, tmp_path):
     with InventoryStore(tmp_path / "shop.db") as store:
         store.put_item("MUG")
         store.receive({"MUG": 10})

@@ -427,7 +427,7 @@ async def test_new_limits_apply_once_every_server_has_them():
             await client.ship({"MUG": 6})
 
 
-async def test_largest_command_fits_a_record_and_larger_is_rejected():
+async def test_largest_command_fits_a_record_and_a_larger_one_is_rejected():
     def command(count):
         return together(
             [PutItem(f"{n:03}", about=Metadata(note="x" * 2_000)) for n in range(count)], None

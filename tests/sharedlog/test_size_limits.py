@@ -187,7 +187,7 @@ async def test_restore_continues_after_the_chunk_actually_stored(tmp_path: Path)
         assert await skus(client) == ["MUG"]
 
 
-async def test_import_skips_no_rows_because_their_batch_is_too_large(tmp_path):
+async def test_oversized_batch_does_not_cause_import_to_skip_rows(tmp_path):
     skus = [f"ARTICLE-{number:04}" for number in range(400)]
     (tmp_path / "items.csv").write_text("\n".join(["sku", *skus]))
     (tmp_path / "delivery.csv").write_text("\n".join(["sku,quantity", *[f"{s},1" for s in skus]]))

@@ -108,7 +108,7 @@ def test_installed_snapshot_leaves_at_most_two_segments(tmp_path: Path) -> None:
     assert (found.base, found.entries, found.node) == (base, tuple(entries), IDENTITY.node)
 
 
-def test_promise_only_segments_are_deleted_after_a_base(tmp_path: Path) -> None:
+def test_segments_with_only_promises_are_deleted_once_a_base_exists(tmp_path: Path) -> None:
     entries = filled(tmp_path, 4)
     storage, _ = reopened(tmp_path)
     storage.commit([base_at(entries[3].position)])

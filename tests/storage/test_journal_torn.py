@@ -352,7 +352,7 @@ def test_complete_write_with_invalid_content_is_detected(
     )
 
 
-def test_opening_in_middle_of_segment_is_detected(tmp_path: Path) -> None:
+def test_opening_record_in_middle_of_segment_is_detected(tmp_path: Path) -> None:
     def write(found: Scan) -> bytes:
         opening = encode_record(found.state.opening(found.last_hash), BALLOT)
         return encode_write(2, 1, found.last_hash, opening + BIRTH_BYTES)[0]
@@ -384,7 +384,7 @@ def second_segment(path: Path, promised: Ballot, **changes: object) -> str:
     return verdict({"0000000001.segment": first, "0000000002.segment": second})
 
 
-def test_valid_opening_is_accepted(tmp_path: Path) -> None:
+def test_valid_opening_record_is_accepted(tmp_path: Path) -> None:
     assert second_segment(tmp_path, BALLOT) == "intact up to 2"
 
 
@@ -399,18 +399,18 @@ def test_valid_opening_is_accepted(tmp_path: Path) -> None:
         {"base": base_at(Position(1, BALLOT, bytes(16)))},
     ],
 )
-def test_segment_with_mismatched_opening_is_detected(
+def test_segment_with_mismatched_opening_record_is_detected(
     changes: dict[str, object], tmp_path: Path
 ) -> None:
     """This simulates a second segment that was copied from another journal."""
     assert second_segment(tmp_path, BALLOT, **changes) == "corrupt"
 
 
-def test_opening_with_wrong_promise_is_detected(tmp_path: Path) -> None:
+def test_opening_record_with_wrong_promise_is_detected(tmp_path: Path) -> None:
     assert second_segment(tmp_path, Ballot(2, 7)) == "corrupt"
 
 
-def test_segment_without_opening_is_detected(tmp_path: Path) -> None:
+def test_segment_without_opening_record_is_detected(tmp_path: Path) -> None:
     first = journal(tmp_path)
     first.recover()
     first.close()
@@ -421,7 +421,7 @@ def test_segment_without_opening_is_detected(tmp_path: Path) -> None:
     assert verdict(contents) == "corrupt"
 
 
-def test_opening_preserves_all_state_except_entries(tmp_path: Path) -> None:
+def test_opening_record_preserves_all_state_except_entries(tmp_path: Path) -> None:
     """Compaction relies on this: earlier segments without entries can be deleted."""
     storage = journal(tmp_path)
     storage.recover()

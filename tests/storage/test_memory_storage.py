@@ -118,7 +118,7 @@ def test_staged_base_discards_nothing_until_durable(storage: MemoryStorage) -> N
     assert (recovered.base, list(recovered.entries)) == (base, [])
 
 
-def test_flipped_entry_after_a_base_is_detected(storage: MemoryStorage) -> None:
+def test_corrupt_entry_in_compacted_log_is_detected(storage: MemoryStorage) -> None:
     entries = log_of(b"a", b"b", b"c", b"d")
     storage.commit([*records_of(entries), base_at(entries[1].position)])
     for gone in (0, 1, 2, 5):

@@ -41,7 +41,7 @@ def test_tail_follows_truncations_across_segments(journal: Journal) -> None:
         assert read_tail(journal.directory, after) == Tail(tuple(log[index:]), 7, None)
 
 
-def test_tail_of_another_history_is_empty(journal: Journal) -> None:
+def test_tail_is_empty_if_start_position_is_from_another_history(journal: Journal) -> None:
     first = append(journal, ORIGIN, 3)[0]
     assert read_tail(journal.directory, first.position._replace(hash=bytes(16))).entries == ()
 

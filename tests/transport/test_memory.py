@@ -25,7 +25,7 @@ async def test_datagram_arrives_with_its_source_address() -> None:
     assert await two.receive() == [(b"a", one.address), (b"b", one.address)]
 
 
-async def test_busy_port_falls_back_unless_it_is_explicit() -> None:
+async def test_server_avoids_busy_port_unless_it_was_explicitly_requested() -> None:
     network = MemoryNetwork()
     one, two = await server(network), await server(network)
     assert one.address == ("127.0.0.1", 4747)
@@ -113,7 +113,7 @@ async def test_announcement_reaches_every_listening_server() -> None:
     assert len(heard) == 2
 
 
-async def test_given_servers_are_the_targets() -> None:
+async def test_discovery_uses_the_given_servers_as_targets() -> None:
     servers = (("127.0.0.1", 4750),)
     context = DiscoveryContext(Network(), servers, loopback_only=True, server=False)
     discovery = await MemoryNetwork().open_discovery(context)

@@ -182,7 +182,7 @@ def test_beacons_from_alternating_addresses_do_not_move_peer() -> None:
     assert a.endpoint.stats.received_datagrams > 10
 
 
-def test_servers_on_two_networks_settle_on_one() -> None:
+def test_servers_sharing_two_networks_settle_on_one_network() -> None:
     """One server uses Ethernet and the other Wi-Fi. If both switched, they would swap forever."""
     network = Network(1)
     a, b = pair(network)

@@ -135,7 +135,7 @@ def test_send_to_delivers_without_a_handshake() -> None:
     assert b.endpoint.deadline() is None, "an unverified sender must leave no state"
 
 
-def test_send_to_from_known_peer_is_deduplicated() -> None:
+def test_unordered_message_from_known_peer_is_deduplicated() -> None:
     network = Network(1)
     a, b = pair(network)
     network.faults = Faults(duplicate_percent=100)
@@ -148,7 +148,7 @@ def test_send_to_from_known_peer_is_deduplicated() -> None:
     assert b.endpoint.dropped["replay"] > 0
 
 
-def test_send_now_to_unconnected_peer_drops_and_starts_handshake() -> None:
+def test_send_now_drops_message_and_starts_handshake_if_unconnected() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2)
     a.send_now(b, b"dropped")
@@ -217,7 +217,7 @@ def test_message_over_receiver_limit_resets_the_link() -> None:
     assert b.bodies == [bytes(100), b"again"]
 
 
-def test_full_peer_table_evicts_least_recently_seen() -> None:
+def test_full_peer_table_evicts_least_recently_seen_peer() -> None:
     network = Network(1)
     server = network.host(1, limits=Limits(peers_max=3))
     clients = [network.host(number) for number in range(2, 6)]

@@ -393,7 +393,7 @@ def test_original_process_is_readopted_after_duplicate_goes_silent() -> None:
     assert a.resets() == ["restarted", "restarted"]
 
 
-def test_duplicates_exchange_unordered_messages_without_a_link() -> None:
+def test_processes_with_same_id_exchange_messages_without_a_link() -> None:
     """Messages between two processes with the same id are unordered and not fresh."""
     network = Network(1)
     a, duplicate = network.host(1), network.host(1, port=11)
@@ -425,7 +425,7 @@ def test_message_from_duplicate_in_another_cluster_is_delivered() -> None:
     ]
 
 
-def test_replay_of_own_previous_boot_creates_no_link() -> None:
+def test_replayed_datagrams_from_own_previous_run_create_no_link() -> None:
     """The replay is reported as a duplicate; only an identity check can show if it is alive."""
     network = Network(1)
     network.recorded = []
