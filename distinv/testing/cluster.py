@@ -41,15 +41,18 @@ from distinv.wire.messages import StatusReply
 
 PORT = 4747
 TIMEOUT_S = 60
-"""Timeout for the cluster to recover from a fault. A jumping clock makes a long timeout free."""
+"""Time allowed for the cluster to recover from a fault.
+
+With a jumping clock, a long timeout costs no real time.
+"""
 _POLL_S = 0.005
 
 
 def quick() -> Config:
     """Return a configuration with shorter timeouts than a real network would allow.
 
-    The short timeouts are safe because all servers share one event loop. A stall of the loop pauses
-    all of them, so none suspects another.
+    The short timeouts are safe because all servers share one event loop. If the loop stalls, all
+    servers pause together, so no server suspects another of having failed.
     """
     found = presets.test()
     timing = evolve(

@@ -116,7 +116,10 @@ class Server(Host):
         return StateMachine.from_snapshot(store.read(0, store.head.size_bytes), store.head, limits)
 
     def crash(self, *, keep_store: bool = False) -> None:
-        """Lose the writes that are not durable. The store is lost too, unless `keep_store`."""
+        """Crash the server, losing the writes that are not durable.
+
+        The store is lost too, unless `keep_store` is true.
+        """
         machine = self.machine
         if keep_store and machine.position.index:
             self._store = machine.snapshot_writer(Path())()
@@ -175,7 +178,7 @@ class Server(Host):
         self.engine.node.read_clock(EPOCH_US + self.skew_us + now, now)
 
     def _later(self, call: Callable[..., None], *arguments: Any) -> Callable[[], None]:
-        """Return a callback that runs `call(*arguments, now)` and a turn.
+        """Return a callback that calls `call(*arguments, now)` and then runs a turn.
 
         The callback does nothing if the server has crashed in the meantime.
         """

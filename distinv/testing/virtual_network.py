@@ -95,7 +95,10 @@ class VirtualNetwork(EventQueue):
         self.blocked: set[tuple[Address, Address]] = set()
         """Pairs of source and destination between which datagrams are dropped on arrival."""
         self.intercept: Callable[[Address, Address, bytes], bool] = lambda *_: True
-        """Hook called with each datagram's source, destination and data. False drops it."""
+        """Hook that is called with each datagram's source, destination and data.
+
+        If it returns False, the datagram is dropped.
+        """
         self.recorded: list[tuple[Address, Address, bytes]] | None = None
         """If set to a list, collects the source, destination and data of each datagram sent."""
 

@@ -82,7 +82,7 @@ class Scenario:
         self.net.run(duration_us)
 
 
-def test_announcing_unsent_data_causes_few_retransmit_requests() -> None:
+def test_false_claim_of_sent_data_causes_few_retransmit_requests() -> None:
     """Regression: a 67-byte datagram caused 15,888 requests per second until the link closed."""
     a, b = map(VirtualNetwork().endpoint, (1, 2))
     now = 1
@@ -238,7 +238,7 @@ def test_reads_with_unreachable_min_seq_expire_with_their_client() -> None:
     assert not scenario.client_handler.reads.behind
 
 
-def test_many_snapshot_pulls_in_one_datagram_get_one_chunk() -> None:
+def test_datagram_with_many_snapshot_requests_gets_only_one_chunk() -> None:
     """Regression: each 13-byte request got a 64 kB response."""
     scenario = Scenario(LEADER)
     limits = scenario.net.config.limits
@@ -249,7 +249,7 @@ def test_many_snapshot_pulls_in_one_datagram_get_one_chunk() -> None:
     assert limits.snapshot_chunk_bytes < kept < 2 * limits.snapshot_chunk_bytes
 
 
-def test_pulls_for_newer_snapshot_do_not_copy_the_store_each_time() -> None:
+def test_repeated_snapshot_requests_do_not_copy_the_store_each_time() -> None:
     """Regression: each request aborted the running transfer and made a new copy of the store."""
     scenario = Scenario(LEADER)
     made, maker = 0, scenario.engine._maintenance.sender._make

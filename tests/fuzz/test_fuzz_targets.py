@@ -38,7 +38,7 @@ STATEFUL = [name for name in NAMES if TARGETS[name].stateful]
 DECODERS = [name for name in NAMES if not TARGETS[name].stateful and TARGETS[name].cost == 1]
 
 
-def test_every_untrusted_function_has_a_fuzz_target() -> None:
+def test_every_parser_of_untrusted_input_has_a_fuzz_target() -> None:
     functions = untrusted_functions()
     covered = {function for target in TARGETS.values() for function in target.covers}
     assert "wire.codec.decode_untrusted" in functions

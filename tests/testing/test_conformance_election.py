@@ -324,7 +324,7 @@ def test_every_suite_test_has_a_broken_plugin() -> None:
     )
 
 
-def test_agrees_false_skips_only_the_agreement_check() -> None:
+def test_suite_with_agrees_set_to_false_skips_only_the_agreement_check() -> None:
     """An election that chooses at random may disagree, but must still nominate a server."""
     with pytest.raises(pytest.skip.Exception):
         ElectionSuite.of(NominatesItself, agrees=False)().test_without_faults_all_nominate_the_same(

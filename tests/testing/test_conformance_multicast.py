@@ -271,7 +271,9 @@ def test_failure_message_includes_the_trace() -> None:
         ("abb", ["aa", "ab"], False),
     ],
 )
-def test_prefix_check_of_delivered_messages(delivered: str, parts: list[str], fits: bool) -> None:
+def test_harness_accepts_only_prefixes_of_the_sent_messages(
+    delivered: str, parts: list[str], fits: bool
+) -> None:
     bodies = [[letter.encode() for letter in part] for part in parts]
     assert _are_prefixes([letter.encode() for letter in delivered], bodies) == fits
 

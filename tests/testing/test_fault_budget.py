@@ -94,7 +94,7 @@ def test_choose_quorum_heals_only_a_minimal_quorum() -> None:
     assert len(bootstrapped(3, heal_all=True).budget.choose_quorum()) == 3
 
 
-def test_choose_quorum_counts_the_id_of_a_lost_disk_as_a_voter() -> None:
+def test_choose_quorum_still_counts_a_voter_whose_disk_was_lost() -> None:
     """Three of four servers vote, and one of them returns with a new id.
 
     Counting the old id, there may then be five voters, so healing two servers is not enough.

@@ -248,7 +248,7 @@ async def test_reservations_expire_under_the_jumping_clock() -> None:
         assert (await inventory.get_reservation(cart)).state == "expired"
 
 
-async def test_cut_network_drops_datagrams_across_a_partition() -> None:
+async def test_network_drops_datagrams_across_a_partition() -> None:
     network = CutNetwork()
     one, two, three = [
         await network.open_transport(TransportContext(quick().network, server=True))
@@ -323,7 +323,7 @@ def test_pytest_entry_point_names_the_plugin() -> None:
 
 
 @pytest.mark.parametrize("module", ["distinv.testing", "distinv.testing.pytest_plugin"])
-def test_importing_testing_loads_no_heavy_modules(module: str) -> None:
+def test_importing_the_testing_package_loads_no_heavy_modules(module: str) -> None:
     program = f"import json, sys, {module}; print(json.dumps(sorted(sys.modules)))"
     ran = subprocess.run(
         [sys.executable, "-c", program],
@@ -338,7 +338,7 @@ def test_importing_testing_loads_no_heavy_modules(module: str) -> None:
     assert not loaded & {"anyio", "trio", "attrs", "msgspec", "sqlite3"}
 
 
-def test_every_testing_export_exists_and_is_documented() -> None:
+def test_every_export_of_the_testing_package_exists_and_is_documented() -> None:
     text = DOCUMENT.read_text("utf-8")
     for name in testing.__all__:
         assert getattr(testing, name) is not None

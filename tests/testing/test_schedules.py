@@ -55,7 +55,7 @@ def test_schedule_exposes_its_injected_bug(bug: str) -> None:
     assert first_failing(bug, EXPOSED_BY[bug], "safety", "liveness") is not None
 
 
-def test_swap_schedule_exposes_ignoring_the_old_voter_set() -> None:
+def test_swap_schedule_exposes_the_bug_that_ignores_the_old_voters() -> None:
     """The bug shows in the variant that partitions the new voter together with the leader."""
     assert first_failing("old-set-forgotten", "swap-and-election", "safety") is not None
 
@@ -79,14 +79,14 @@ def schedule_of(script: object, servers: int = 3) -> Schedule:
     return Schedule("test", script, servers, ())  # type: ignore[arg-type]
 
 
-def test_unreached_condition_fails_the_run_as_situation() -> None:
+def test_unmet_condition_is_reported_as_a_setup_failure() -> None:
     def never(scenario: Scenario) -> Script:
         yield scenario.until("pigs fly", lambda: False, within_us=100_000)
 
     assert run_light(schedule_of(never), 1).failure == "situation: timed out waiting until pigs fly"
 
 
-def test_preconditions_fail_as_situation_and_checks_as_safety() -> None:
+def test_failed_assumptions_and_failed_checks_are_reported_differently() -> None:
     def insists(scenario: Scenario) -> Script:
         yield scenario.wait_for_leader()
         scenario.assume(scenario.leader is None, "there is no leader")
@@ -101,7 +101,7 @@ def test_preconditions_fail_as_situation_and_checks_as_safety() -> None:
     assert run_light(schedule_of(demands), 1).failure == "safety: expected that there is no leader"
 
 
-def test_required_or_post_heal_conditions_time_out_as_liveness() -> None:
+def test_timeout_in_eventually_or_after_healing_is_a_liveness_failure() -> None:
     def before(scenario: Scenario) -> Script:
         yield evolve(scenario.eventually("pigs fly", lambda: False), within_us=100_000)
 
@@ -114,7 +114,7 @@ def test_required_or_post_heal_conditions_time_out_as_liveness() -> None:
         assert failure == "liveness: timed out waiting until pigs fly"
 
 
-def test_servers_outside_the_heal_step_stay_down() -> None:
+def test_servers_not_listed_in_the_heal_step_stay_down() -> None:
     def only_two(scenario: Scenario) -> Script:
         yield scenario.wait_for_leader()
         yield Heal(tuple(scenario.servers[:2]))
@@ -134,7 +134,7 @@ def test_script_without_a_heal_step_heals_all_servers() -> None:
     assert run.servers[1].alive, "all servers should heal"
 
 
-def test_transfer_to_a_crashed_server_fails_as_situation() -> None:
+def test_leadership_transfer_to_a_crashed_server_is_a_setup_failure() -> None:
     def make_lead(scenario: Scenario) -> Script:
         yield scenario.wait_for_leader()
         (other, *_) = [server for server in scenario.servers if server is not scenario.leader]
@@ -156,7 +156,7 @@ def test_schedule_list_prints_names_and_summaries(capsys: pytest.CaptureFixture[
     assert "A sole leader loses power with its 1 → 3 change unsynced." in lines[0]
 
 
-def test_schedule_all_runs_every_schedule_in_order(
+def test_selecting_all_schedules_runs_them_in_order(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def nothing(scenario: Scenario) -> Script:
@@ -229,7 +229,7 @@ def test_unknown_schedule_error_lists_the_choices(
     assert "choose from unsynced-change, swap-and-election" in capsys.readouterr().err
 
 
-def test_schedule_all_rejects_a_record_file(
+def test_record_file_is_rejected_when_all_schedules_are_selected(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     record = tmp_path / "runs.jsonl"

@@ -29,14 +29,18 @@ def first_failure() -> str:
     return next(failure for seed in range(20) if (failure := run(seed).failure))
 
 
-def test_version_mismatch_for_a_future_protocol_passes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_allows_version_mismatch_for_a_future_protocol(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
     outcome = run(0)
     assert outcome.failure == ""
     assert any("VersionMismatch" in line for line in outcome.lines)
 
 
-def test_version_mismatch_for_an_enabled_protocol_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_rejects_version_mismatch_for_an_enabled_protocol(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(Simulation, "_acquainted", lambda _: None)
 
     def acceptable(client_handler, client, message, claims):
@@ -50,7 +54,9 @@ def test_version_mismatch_for_an_enabled_protocol_fails(monkeypatch: pytest.Monk
     assert "but the cluster had agreed on protocol 3" in first_failure()
 
 
-def test_version_mismatch_for_an_applied_command_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_rejects_version_mismatch_for_an_applied_command(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     acceptable = ClientHandler._acceptable
     monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
     monkeypatch.setattr(
@@ -59,7 +65,7 @@ def test_version_mismatch_for_an_applied_command_fails(monkeypatch: pytest.Monke
     assert "was reported as failed, but took effect" in first_failure()
 
 
-def test_version_mismatch_that_wrongly_blames_an_old_server_fails(
+def test_checker_rejects_version_mismatch_if_no_server_is_too_old(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
@@ -67,7 +73,7 @@ def test_version_mismatch_that_wrongly_blames_an_old_server_fails(
     assert "but no server is too old: upgrade them all first" in first_failure()
 
 
-def test_version_mismatch_fails_once_all_servers_know_each_other(
+def test_checker_rejects_version_mismatch_if_all_versions_are_known(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)

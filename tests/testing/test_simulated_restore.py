@@ -21,7 +21,7 @@ def failures(runs, **settings):
 
 
 @pytest.mark.parametrize("shared_log", [False, True])
-def test_restore_runs_pass(shared_log):
+def test_simulations_that_end_with_a_restore_pass(shared_log):
     assert set(failures(3, clients=2, shared_log=shared_log)) == {""}
 
 

@@ -113,7 +113,7 @@ def test_cluster_stays_safe_and_live_with_a_hostile_election(name: str) -> None:
 
 
 @pytest.mark.parametrize("leftover", LEFTOVERS)
-def test_quorum_progresses_despite_permanent_faults_on_the_others(leftover: str) -> None:
+def test_quorum_makes_progress_while_the_other_servers_stay_faulty(leftover: str) -> None:
     plan = calm_plan(servers=5, duration_us=500 * MS, heal_all=False, leftovers=(leftover,) * 7)
     outcome = simulate(16, plan=evolve(plan, quorum=(3, 1, 4, 0, 2)), trace=True)
     assert outcome.failure == ""
@@ -374,7 +374,7 @@ def test_default_seed_range_is_derived_from_the_time(
     assert ran == [range(1_800_000_000_000, 1_800_000_000_100)] * 2
 
 
-def test_fresh_seeds_of_different_seconds_do_not_overlap() -> None:
+def test_seed_ranges_generated_in_different_seconds_do_not_overlap() -> None:
     assert not set(campaign.fresh_seeds(1_800_000_000)) & set(campaign.fresh_seeds(1_800_000_001))
 
 

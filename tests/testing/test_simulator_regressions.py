@@ -211,7 +211,7 @@ def test_sim_client_retries_its_final_command_after_session_expiry() -> None:
     wake.assert_called()
 
 
-def test_log_rollback_loses_a_command_and_not_only_empty_records() -> None:
+def test_simulated_log_rollback_loses_at_least_one_command() -> None:
     """A server that continues from a snapshot cannot detect the loss of an empty record."""
     run = calm(2, shared_log=True, heal_all=True)
     forget, seqs = run._forget, []

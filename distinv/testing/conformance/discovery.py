@@ -40,7 +40,7 @@ class _Party:
             self.arrived.set()
 
     async def receive_directly(self) -> None:
-        """Receive announcements that are sent directly to this party's own port."""
+        """Receive the announcements that are sent directly to the port of this server or client."""
         while True:
             for datagram in await self.transport.receive():
                 self.deliver(datagram)

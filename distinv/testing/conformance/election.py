@@ -20,15 +20,19 @@ from distinv.testing.conformance.suite import Suite, growth_of, noise, record_im
 from distinv.testing.simulator.simulation import simulate
 
 TIMEOUT_US = 10 * SECOND
-"""Time limit for a nomination. Relying on the watchdog (0.6 to 1.2 s) would slow failover."""
+"""Time limit for a nomination.
+
+An election that relied on the watchdog, which takes 0.6 to 1.2 s, would slow down failover.
+"""
 SETTLE_US = 2 * SECOND
 """Time after a leader takes office during which earlier messages may still have effects."""
 SENDS_PER_HEARTBEAT = 64
 DEADLINES_PER_HEARTBEAT = 10
 ROUND_SENDS_MAX = 200
-"""Message limit for an election in a cluster of seven, when all suspect the leader at once.
+"""Message limit for an election in a cluster of seven, when all followers suspect the leader.
 
-This is twice the cost of one request and two replies between every two servers.
+The limit is twice the number of messages needed if each pair of servers exchanges one request and
+two replies.
 """
 STATE_GROWTH_BYTES_MAX = 20_000
 SEEDS = 10
@@ -207,7 +211,7 @@ class ElectionSuite(Suite):
             for after_us in (0, 1_000, ANSWER_US + 1):
                 net = ElectionHarness(self.factory, count)
                 net.call(1, lambda election: election.on_suspect(None, net.now))  # noqa: B023
-                net.kill(*range(2, count + 1))  # No other server suspects or replies.
+                net.kill(*range(2, count + 1))  # No other server suspects the leader or replies.
                 net.run(after_us)
                 begun = len(net.nominations)
                 net.leader = NodeId(count)
@@ -330,7 +334,9 @@ class ElectionSuite(Suite):
                 pass  # Exceptions are covered by another test.
 
         grown = growth_of(election, feed)
-        assert grown <= STATE_GROWTH_BYTES_MAX, f"state grew by {grown} bytes in 3,000 messages"
+        assert grown <= STATE_GROWTH_BYTES_MAX, (
+            f"the plugin's state grew by {grown} bytes over 3,000 messages"
+        )
 
     def test_a_message_does_not_start_a_storm(self) -> None:
         """Stray messages do not cause an endless exchange of replies.
@@ -414,7 +420,10 @@ class ElectionSuite(Suite):
 
 
 def _busiest(events: list[tuple[int, NodeId]]) -> tuple[int, int, int]:
-    """Return (count, server, start time) of the busiest heartbeat interval of any server."""
+    """Find the heartbeat interval in which a single server was busiest.
+
+    Return the number of events, the server, and the start time of the interval.
+    """
     worst = (0, 0, 0)
     recent: dict[NodeId, list[int]] = {}
     for when, node in events:

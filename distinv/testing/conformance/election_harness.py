@@ -184,7 +184,9 @@ class ElectionHarness(Harness[Election, ElectionAction]):
             self.call(to, lambda election: election.on_message(source, body, self.now))
 
     def _suspect(self, node: NodeId, leader: int | None) -> None:
-        """Call `on_suspect` and, like the core, schedule another call that names no leader."""
+        """Call `on_suspect` and, as the core does, schedule a repeat call with None as the
+        leader.
+        """
         if node in self._dead or self.leader is not None or node not in self.voters[node]:
             return
         self._suspicious[node] = None

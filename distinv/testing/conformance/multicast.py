@@ -18,7 +18,10 @@ TIMEOUT_US = 5 * SECOND
 MESSAGES = 40
 ACTIONS_MAX = 64
 STATE_GROWTH_BYTES_MAX = 200_000
-"""Allowed memory growth. Garbage may fill the plugin's bounded repair buffers, but no more."""
+"""Allowed memory growth.
+
+Malformed messages may fill the plugin's bounded repair buffers, but must use no other memory.
+"""
 SEEDS = 10
 
 
@@ -191,7 +194,9 @@ class MulticastSuite(Suite):
                 pass  # Exceptions are covered by another test.
 
         grown = growth_of(multicast, feed)
-        assert grown <= STATE_GROWTH_BYTES_MAX, f"state grew by {grown} bytes in 3,000 messages"
+        assert grown <= STATE_GROWTH_BYTES_MAX, (
+            f"the plugin's state grew by {grown} bytes over 3,000 messages"
+        )
 
     # --- whole clusters -----------------------------------------------------------------------
 

@@ -55,7 +55,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         """Distinct message bodies that the plugins have sent over the network."""
         self._calls: Counter[int] = Counter()
         self._numbers: dict[tuple[int, bytes], int] = {}
-        """Number of the `on_send` call that first sent each body."""
+        """For each body, the sequence number of the `on_send` call that first sent it."""
         self._links: Counter[tuple[int, int]] = Counter()
         """Number of resets of each link. A reset drops the messages in flight."""
         for number in range(1, count + 1):
@@ -97,7 +97,10 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
     # --- checks -------------------------------------------------------------------------------
 
     def check(self) -> None:
-        """Assert that each server delivered only a prefix of the messages sent between resets."""
+        """Assert that messages were delivered in order, with gaps only at link resets.
+
+        Of the messages sent between two resets, the receiver must have delivered a prefix.
+        """
         for (source, to), delivered in self._delivered.items():
             sent = self._sent.get((source, to), [[]])
             pair = f"from {source} to {to}"
@@ -207,9 +210,9 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
 
 
 def _are_prefixes(delivered: Sequence[bytes], parts: Sequence[Sequence[bytes]]) -> bool:
-    """Return whether `delivered` is a concatenation of one prefix of each of `parts`, in order.
+    """Return whether `delivered` consists of a prefix of each list in `parts`, in order.
 
-    Equal bodies make it ambiguous where a prefix ends, so every possible split is tried.
+    If some bodies are equal, it is unclear where a prefix ends, so every possible split is tried.
     """
     reached = {0}
     for part in parts:

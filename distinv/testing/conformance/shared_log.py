@@ -19,7 +19,7 @@ _DAY_US = 86_400_000_000
 
 
 async def read_records(log: SharedLog, first: int, last: int) -> list[LogRecord]:
-    """Return the records from index `first` until record `last` has arrived."""
+    """Follow the log from index `first` until record `last` arrives, and return the records."""
     found: list[LogRecord] = []
 
     async def deliver(records: Sequence[LogRecord]) -> None:
@@ -123,7 +123,7 @@ class SharedLogSuite(LoopSuite):
         async with self._open(log_url) as (log, _):
             time_us = (await read_records(log, 1, await log.append(b"now")))[0].time_us
             assert abs(time_us - time.time_ns() // 1_000) < _DAY_US, (
-                f"time_us {time_us} is a day or more off"
+                f"time_us {time_us} differs from the current time by a day or more"
             )
 
     async def test_follow_begins_at_first(self, log_url: str) -> None:
@@ -184,7 +184,7 @@ class SharedLogSuite(LoopSuite):
     async def test_trim_removes_only_what_is_below(self, log_url: str) -> None:
         """`trim()` removes only the records below the given index, and renumbers nothing.
 
-        The remaining records are not covered by any snapshot.
+        Servers still need the remaining records, because no snapshot covers them.
         """
         async with self._open(log_url) as (one, two):
             *_, kept, last = [await one.append(b"x") for _ in range(4)]
@@ -200,7 +200,10 @@ class SharedLogSuite(LoopSuite):
     # --- blobs and logs -----------------------------------------------------------------------
 
     async def test_the_first_writer_of_a_blob_wins(self, log_url: str) -> None:
-        """The first `put()` of a name wins, so servers that start together agree on one header."""
+        """The first value stored under a name with `put()` is kept.
+
+        Servers that start at the same time rely on this to agree on the log's header.
+        """
         seen: list[bytes | None] = []
 
         async def put(log: SharedLog, data: bytes) -> None:

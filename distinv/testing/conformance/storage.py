@@ -203,9 +203,9 @@ class StorageSuite(Suite):
     # --- base records -------------------------------------------------------------------------
 
     def test_a_base_that_is_in_the_log_forgets_what_lies_before(self, tmp_path: Path) -> None:
-        """A base inside the log discards the entries up to it (compaction).
+        """A base record that matches an entry discards the log up to that entry (compaction).
 
-        Later entries are kept, can be truncated down to the base, and can be appended to.
+        Later entries are kept. The log can still be appended to, and truncated back to the base.
         """
         entries = log_of(*(bytes([number]) * 700 for number in range(9)))
         with self._open(tmp_path) as (storage, _):
@@ -227,7 +227,7 @@ class StorageSuite(Suite):
     def test_a_base_that_is_not_in_the_log_forgets_everything(
         self, tmp_path: Path, what: str
     ) -> None:
-        """A base that does not match the log discards all entries (snapshot installation)."""
+        """A base record that matches no entry discards the whole log (snapshot installation)."""
         old = log_of(*(bytes([number]) * 700 for number in range(6)))
         other = log_of(b"A", b"B", b"C", ballot=Ballot(4, 8))[2].position
         positions = {
@@ -591,7 +591,10 @@ class StorageSuite(Suite):
         )
 
     def _recover_damaged(self, node: Path) -> Contents | None:
-        """Return the contents of a damaged copy, or None on `StorageError`. Delete the copy."""
+        """Return the contents of a damaged copy of the directory, and delete the copy.
+
+        Return None if the storage raises `StorageError`.
+        """
         storage = self.factory(StorageContext(node))
         try:
             found = contents_of(storage.recover())

@@ -42,7 +42,10 @@ BOOTSTRAP = BootstrapRecord(VOTERS, (5, 6))
 BLOCK_BYTES = 512
 COPY_TRIES = 100
 STEPS_BEFORE_KILL = 10
-"""Extra steps that a writer may take before it blocks, so that the kill lands mid-step."""
+"""Number of extra steps that a writer may take before it blocks.
+
+They keep the writer busy, so that it is killed in the middle of a step.
+"""
 
 
 class Contents(NamedTuple):
@@ -114,7 +117,10 @@ def summarize(found: Contents | None) -> str:
 
 
 def commits() -> list[tuple[list[Record], Contents]]:
-    """Return commits with every kind of record, each with the expected contents afterwards."""
+    """Return commits that cover every kind of record.
+
+    Each commit is paired with the contents that the storage should have after it.
+    """
     entries = log_of(b"one", b"two" * 100, b"", b"four" * 200)
     other = log_of(b"2", b"3" * 900, after=entries[0].position, ballot=Ballot(4, 8))
     after, ballot = other[-1].position, Ballot(4, 8)
@@ -233,7 +239,7 @@ def flip_bit(path: Path, at: int, bit: int) -> None:
 def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> int:
     """Run `work` in a child process, kill it after `count` steps, and return its last step.
 
-    If the signal is late, the child blocks until it arrives, so it never closes its storage.
+    If the signal is late, the child blocks and waits for it, so the child never closes its storage.
     """
     reading, writing = os.pipe()
     with warnings.catch_warnings():

@@ -77,7 +77,7 @@ class TransportSuite(LoopSuite):
             assert "\n" not in str(raised.value), "the error message must be a single line"
 
     async def test_the_default_port_gives_way(self) -> None:
-        """If the default port is in use, a server picks a free one. A client always does."""
+        """A server picks a free port if the default is in use, and a client always picks one."""
         async with self._open(1) as (first,):
             network = Network(port=first.address[1])
             for server in (True, False):
@@ -109,7 +109,9 @@ class TransportSuite(LoopSuite):
             source = await self._send_until_received(one, two, data)
             assert source == one.address, f"reported sender {source}, expected {one.address}"
             answered = await self._send_until_received(two, one, data[::-1], to=source)
-            assert answered == two.address, f"wrong sender of the reply: {answered}"
+            assert answered == two.address, (
+                f"the reply was reported as coming from the wrong address: {answered}"
+            )
 
     async def test_three_hear_what_is_meant_for_them(self) -> None:
         """One `send()` call can address several peers, and each receives only its own datagrams."""
@@ -150,7 +152,9 @@ class TransportSuite(LoopSuite):
                 if arrived >= set(sent):
                     break
             assert arrived <= set(sent), f"{min(arrived - set(sent))!r} was never sent"
-            assert arrived == set(sent), f"{count - len(arrived)} of {count} never arrived"
+            assert arrived == set(sent), (
+                f"{count - len(arrived)} of {count} datagrams never arrived"
+            )
 
     async def test_receive_returns_at_least_one(self) -> None:
         """`receive()` never returns an empty list, which would make the caller spin."""
@@ -222,7 +226,10 @@ class TransportSuite(LoopSuite):
             assert isinstance(ended[0], ENDED), f"expected ClosedResourceError, got {ended[0]!r}"
 
     async def test_a_closed_one_stays_closed(self) -> None:
-        """After `aclose()`, `send()` does nothing, `receive()` raises, and `aclose()` is safe."""
+        """After `aclose()`, `send()` does nothing and `receive()` raises.
+
+        Calling `aclose()` again is safe.
+        """
         async with self._open(2) as (one, two):
             await one.aclose()
             await one.aclose()
@@ -241,7 +248,10 @@ class TransportSuite(LoopSuite):
                 assert gone is False, f"probe() of the live {two.address} returned {gone!r}"
 
     async def test_a_probe_of_nobody_answers(self) -> None:
-        """Probing a closed or invalid address returns a bool in time and breaks nothing."""
+        """Probing a closed or invalid address returns a bool in time.
+
+        The transport must still work afterwards.
+        """
         async with self._open(3) as (one, two, three):
             await three.aclose()
             for target in (three.address, *BAD_ADDRESSES):
@@ -261,7 +271,8 @@ class TransportSuite(LoopSuite):
             if not all(isinstance(each, GroupTransport) for each in transports):
                 return
             members = [each for each in transports if isinstance(each, GroupTransport)]
-            received = [each.join_group(GROUP) for each in members[:3]]  # The fourth does not join.
+            # The fourth member does not join.
+            received = [each.join_group(GROUP) for each in members[:3]]
             sender = transports[0]
             data = b"all, from %d" % sender.address[1]  # Unique among parallel test runs.
             for listener in received[1:]:

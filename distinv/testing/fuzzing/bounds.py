@@ -12,7 +12,10 @@ from distinv.server.engine import Engine
 from distinv.wire.endpoint import Endpoint
 
 SLACK = 64
-"""Number of entries that one batch of datagrams may add before the next turn enforces a limit."""
+"""Number of entries by which a table may temporarily exceed its limit.
+
+One batch of datagrams can add this many entries before the next turn enforces the limit.
+"""
 
 
 def endpoint_sizes(endpoint: Endpoint) -> dict[str, int]:

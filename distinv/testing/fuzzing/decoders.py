@@ -85,7 +85,10 @@ _ENCODERS: dict[type, Callable[[Any], bytes]] = {
 
 
 def _make_seals(seed: int) -> Fuzz:
-    """Fuzz decryption of encrypted and plain datagrams, with the right, a wrong and no key."""
+    """Fuzz the opening of encrypted and plain datagrams.
+
+    The receiver has the right key, a wrong key or no key.
+    """
     seals = (PlainSeal(), KeySeal(bytes(32)), captured_seal())
     examples = [*captured(True).datagrams, *captured(False).datagrams]
     return Decoding(seed, examples, lambda data: _open(data, seals), BadDatagram, packed=False)
@@ -110,7 +113,7 @@ _KEY = bytes(32)
 
 
 def _make_tickets(seed: int) -> Fuzz:
-    """Fuzz the datagram bodies of credential holders, and boxes that carry a new cluster key."""
+    """Fuzz datagram bodies from clients with credentials, and encrypted new cluster keys."""
     ring = Keyring([_KEY])
     claims = [make_claims("till-7", "till"), make_claims("x", "office", expires="2999-01-31")]
     seals = [
@@ -294,7 +297,7 @@ def _make_group(seed: int) -> Fuzz:
 
 
 class _WatchReader:
-    """Decodes a history result as a watch does when it starts from the beginning."""
+    """Decodes the result of a history query, as a watch that starts from the beginning would."""
 
     def value(self, answer: bytes) -> list[object]:
         watch = Watch(after=0)

@@ -56,7 +56,10 @@ def run(atheris: Any, name: str, datagrams: int, seed: int, directory: Path) -> 
     examples = [guided.fuzz.generate() for _ in range(EXAMPLES)]
 
     def mutate(data: bytes, size_max: int, number: int) -> bytes:
-        """Mutate bytes or, half of the time, the structure after up to two selector bytes."""
+        """Mutate the input either as raw bytes or, half of the time, as a MessagePack structure.
+
+        A structural mutation skips up to two leading bytes, which some targets use as selectors.
+        """
         if number % 2:
             return bytes(atheris.Mutate(data, size_max))
         mutator = Mutator(Random(number), examples)

@@ -167,7 +167,10 @@ class Outsider(ServerFuzz):
         self._seal = seal_for(self.net.key, server=True)
 
     def _for_victim(self, datagrams: list[bytes]) -> list[bytes]:
-        """Select datagrams that the victim would accept: the latest for each length and sender."""
+        """Select datagrams that the victim would accept.
+
+        Of those with the same length and sender, only the latest is kept.
+        """
         boots = (0, self.victim.engine.endpoint.boot)
         kept = {
             (len(data), parse_header_untrusted(data).sender): data
@@ -264,7 +267,10 @@ class Insider(ServerFuzz):
         self._scenes += 1
         self._fed = 0
         self._theme: tuple[type, ...] = KINDS
-        """Message types that currently dominate. Floods reach states that a mix does not."""
+        """The message types that currently make up most of the input.
+
+        A flood of a few types reaches states that an even mix of all types does not.
+        """
         self._start_hosts(self.seed * 1_000 + self._scenes)
         for intruder in (self._voter, self._stranger):
             intruder.endpoint.cluster_id = self.victim.engine.endpoint.cluster_id
@@ -361,7 +367,10 @@ class Insider(ServerFuzz):
         }
 
     def _snapshot_fields(self) -> dict[str, list[Any]]:
-        """Return snapshot field values from the victim's transfers and from forged snapshots."""
+        """Return candidate values for the fields of snapshot messages.
+
+        They come from the victim's snapshot transfers and from forged snapshots.
+        """
         engine, node, copy = self.victim.engine, self.victim.engine.consensus, self._copy
         sender, fetch = engine._maintenance.sender._snapshot, engine._maintenance.fetch
         begun, offset = fetch._head, fetch._offset

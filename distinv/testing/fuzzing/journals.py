@@ -75,7 +75,8 @@ class _MemoryFiles(Files):
 def _written(*, compacted: bool) -> dict[str, bytes]:
     """Return the segments of a sample journal that has every kind of record.
 
-    A compacted journal has first dropped its oldest segments, and later its whole log.
+    The compacted variant is compacted twice: first to drop its oldest segments, and then to drop
+    its whole log.
     """
     with TemporaryDirectory() as directory:
         journal = Journal(Path(directory), segment_bytes=_SEGMENT_BYTES)

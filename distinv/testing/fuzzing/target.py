@@ -68,7 +68,10 @@ class Decoding(Fuzz):
         *,
         packed: bool = True,
     ) -> None:
-        """`take` may raise `allowed`. Set `packed` if the examples are MessagePack."""
+        """Set up the fuzzing of the function `take`, which may raise the exceptions in `allowed`.
+
+        Set `packed` if the examples are encoded as MessagePack.
+        """
         self._mutator = Mutator(Random(seed), examples)
         self._examples = examples
         self._take = take

@@ -103,7 +103,7 @@ class PostgresqlService(LogService):
         await self.sql(
             "SET synchronous_commit = local",
             "CREATE ROLE distinv LOGIN",
-            "ALTER DATABASE postgres RENAME TO distinv",  # Reuse it to keep clones small.
+            "ALTER DATABASE postgres RENAME TO distinv",  # Reusing it keeps clones small.
             "ALTER DATABASE distinv OWNER TO distinv",
             database="template1",
         )

@@ -55,7 +55,7 @@ def signal_family(pid: int, number: int) -> list[int]:
 def free_shared_memory(data: Path) -> None:
     """Remove the System V shared memory segment that a killed PostgreSQL server leaves behind.
 
-    A machine has only a few thousand segments.
+    Leaked segments matter because a machine allows only a few thousand of them.
     """
     lock = data / "postmaster.pid"
     with suppress(OSError, IndexError, ValueError):

@@ -48,7 +48,10 @@ OPTIONS = ("reason", "reference", "note", "occurred_at")
 
 @frozen
 class Result:
-    """The expected outcome of a command. If rejected, `receipt` and `value` hold the error."""
+    """The expected outcome of a command.
+
+    If the command is rejected, `receipt` and `value` hold the error.
+    """
 
     receipt: Row
     value: Any
@@ -120,7 +123,7 @@ class ReferenceModel:
         return result
 
     def skip(self, **last_ids: int) -> None:
-        """Skip past the given last values of `seq` and of the `reservations` and `counts` ids."""
+        """Make seqs, reservation ids and stocktake ids continue after the given values."""
         self.state.last_ids |= last_ids
 
     def _check_key(self, key: str | None) -> None:
@@ -132,7 +135,10 @@ class ReferenceModel:
             raise Rejection("too_many_keys")
 
     def _replay(self, first: Result) -> Result:
-        """Replay a result. A returned reservation or stocktake is updated to its current state."""
+        """Return the result for a retried command.
+
+        If the original result is a reservation or a stocktake, its current state is returned.
+        """
         receipt = first.receipt | {"replayed": True}
         value = receipt if first.value is first.receipt else first.value
         for table, row in first.subjects:
@@ -187,7 +193,10 @@ class ReferenceModel:
             self._report_signals()
 
     def _start_clock(self, time_us: int) -> None:
-        """Set the time of all earlier records to now; a log has no time until a leader sets one."""
+        """Give all existing records the log's first timestamp.
+
+        A log has no time until a leader writes one, so earlier records could not be dated.
+        """
         self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
         for number, row in self.state.reservations.items():
             if row["state"] in ("held", "committed"):
@@ -262,7 +271,10 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
 
 
 def _payload(name: str, arguments: Row) -> Row:
-    """Return the payload that retries must match, ignoring the note and the form of the lines."""
+    """Return the payload that a retry must match.
+
+    The payload does not depend on the note, or on the notation in which the lines were given.
+    """
     about, own = _split(name, arguments)
     bound = signature(COMMANDS[name].run).bind(None, **own)
     bound.apply_defaults()

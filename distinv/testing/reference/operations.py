@@ -54,11 +54,11 @@ class Effects:
     operations: list[Row] = Factory(list)
     """Kind and metadata of each operation so far. The last entry is the running operation."""
     moved: Quantities = Factory(dict)
-    """Every level that was touched, with the change of `on_hand`."""
+    """The change in `on_hand` of every level that was touched."""
     touched_by: set[int] = Factory(set)
     """The indexes of the operations that touched a level."""
     former_units: dict[str, int] = Factory(dict)
-    """Number of former units that each SKU had when it was first touched."""
+    """For each SKU, the number of its previous units of measure when it was first touched."""
     entries: list[Row] = Factory(list)
     """The ledger entries."""
     subjects: list[tuple[str, Row]] = Factory(list)
@@ -82,7 +82,7 @@ class State:
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
     last_ids: dict[str, int] = Factory(dict)
-    """The last id issued in each table. The key "seq" holds the last seq to skip."""
+    """The last id issued in each table. The entry for "seq" is the highest seq to be skipped."""
     counted_in: dict[tuple[int, str], tuple[str | None, int]] = Factory(dict)
     """The unit and scale of each stocktake line; older protocols record only the scale."""
     former_units: dict[str, tuple[Unit, ...]] = Factory(dict)
@@ -96,7 +96,7 @@ class State:
     effects: Effects = Factory(Effects)
 
     def copy(self) -> State:
-        """Return a copy without effects, for the next command."""
+        """Return a copy of the state for the next command, with no effects recorded yet."""
         fields: Row = {
             name: value.copy() if type(value) is dict and name != "history" else value
             for name, value in vars(self).items()
@@ -105,7 +105,7 @@ class State:
         return State(**fields)
 
     def report(self, table: str, row: Row) -> Row:
-        """Add a row to the subjects of the running command."""
+        """Add a row to those that a watch reports for the running command."""
         self.effects.subjects.append((table, row))
         return row
 

@@ -66,7 +66,10 @@ class History:
         self.observed: HistoryPosition = (0, 0)
         """The latest history position that any client has observed."""
         self._seqs_of: dict[str, list[tuple[int, int]]] = {}
-        """The (issue, seq) pairs of each client's responses, ascending in both values."""
+        """For each client, the (submission number, seq) of every command that got a response.
+
+        Both values ascend along the list.
+        """
         self._digests: dict[int, str] = {}
         self._reported_failed: list[tuple[int, int]] = []
         self.leaders_protocols: Callable[[], Iterable[int]] = tuple
@@ -110,7 +113,7 @@ class History:
         if index < len(self.hashes):
             if self.hashes[index] != entry.hash:
                 raise SafetyViolation(
-                    f"{who} applied an entry {index} that differs from other servers'"
+                    f"{who} and other servers applied different entries at index {index}"
                 )
             return False
         if index != len(self.hashes):

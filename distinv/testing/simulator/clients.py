@@ -70,7 +70,7 @@ class SimClient(Process):
         self.issued = 0
         """Number of commands submitted, across all restarts."""
         self.answered = 0
-        """Issue number of the latest command that has received a response."""
+        """Position in submission order of the latest command that has received a response."""
         self._keys = 0
         self._workload = Workload(
             self._random, world.history, any_command=world.seed >= LATER_SEEDS
@@ -187,7 +187,7 @@ class SimClient(Process):
         return order
 
     def submit_keyed(self, timeout_us: int = 0) -> int:
-        """Submit a command with an idempotency key, and return its issue number.
+        """Submit a command with an idempotency key, and return its position in submission order.
 
         The command is resent after a restart. The default timeout is long enough for the slowest
         disk.
@@ -286,7 +286,10 @@ class SimClient(Process):
         self._incarnation, self.winding_up, self.who = 1, True, self.name
 
     def on_restore(self) -> None:
-        """Adjust pending calls after a restore, since the restored cluster may respond to them."""
+        """Relax the checks on pending calls after a restore.
+
+        The responses to these calls may come from the restored cluster, whose history is shorter.
+        """
         self.predates_restore = True
         for call in self._calls.values():
             call.floor = min(call.floor, self.world.history.observed)
@@ -374,7 +377,7 @@ class SimClient(Process):
             self._on_answer(call, completion.value)
 
     def _is_excused(self, error: Exception) -> bool:
-        """Return whether a restore explains the error. It never explains a plain timeout."""
+        """Return whether a restore explains the error. A restore never explains a plain timeout."""
         return self.predates_restore and isinstance(error, HistoryMismatch | OutcomeUnknown)
 
     def _restart_with_new_credential(self) -> None:

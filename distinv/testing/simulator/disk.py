@@ -26,7 +26,7 @@ class Disk:
         self._synced: Callable[[int], None] = lambda write_id: None
         self._syncing = False
         self._staged: list[tuple[int, int]] = []
-        """The (engine's write id, storage's write id) of each write that is not durable yet."""
+        """The writes that are not durable yet, each as its ids in the engine and in the storage."""
         self.stalled_until = 0
         self.full_until = 0
         self.rotten = False

@@ -109,7 +109,7 @@ class FaultBudget:
     def might_form_second_cluster(self, server: SimServer) -> bool:
         """Return whether wiping this disk could let uninitialized servers form a second cluster.
 
-        That happens if they reach the number of servers that they expect. Uninitialized servers
+        That happens if there are as many uninitialized servers as they expect for a bootstrap. They
         remember old ids for a while, so those ids count too.
         """
         uninitialized = [

@@ -37,10 +37,11 @@ MS = 1_000
 SERVER_EVENTS = 250
 """Events (datagrams and turns) per second that an idle server generates."""
 CALL_EVENTS, CALL_SERVER_EVENTS = 6, 4
-"""Events per call: a fixed part, half of which serves the watch, and a part per server.
+"""Number of events that a call generates: a fixed number, and a number for each server.
 
-These two values and `SERVER_EVENTS` were measured in fault-free runs with 1 to 7 servers and 8 to
-200 calls per second. They are accurate to within a third for most runs.
+Half of the fixed number is caused by the watch. These two values and `SERVER_EVENTS` were measured
+in fault-free runs with 1 to 7 servers and 8 to 200 calls per second. They are accurate to within a
+third for most runs.
 """
 
 
@@ -67,7 +68,10 @@ _LENGTHS_US = (
     (2_200 * MS, 3_500 * MS),
 )
 _KINDS_FIT_US = 2_000 * MS
-"""Run length for which the intervals in `_Draw.kinds` are given. Shorter runs scale them down."""
+"""The run length that the intervals in `_Draw.kinds` assume.
+
+In shorter runs, the intervals are scaled down.
+"""
 
 
 def draw_late(random: Random, servers: int, at_most: int) -> tuple[int, ...]:
@@ -80,7 +84,7 @@ def draw_late(random: Random, servers: int, at_most: int) -> tuple[int, ...]:
 def draw_faults(
     random: Random, servers: int, clients: int, duration_us: int, late: tuple[int, ...] = ()
 ) -> tuple[Fault, ...]:
-    """Generate faults in time order, leaving the last tenth of `duration_us` free."""
+    """Generate faults in time order. No fault starts in the last tenth of `duration_us`."""
     draw = _Draw(random, servers, clients, duration_us)
     faults: list[Fault] = [
         Arrive(random.randrange(duration_us * 8 // 10), f"server-{number}") for number in late
@@ -145,7 +149,10 @@ _Kind = tuple[float, int, int, Callable[[int], Fault]]
 
 
 class _Draw:
-    """Creates faults with this run's random parameters, most of them ending before healing."""
+    """Creates faults with this run's random parameters.
+
+    Most of the faults end before the cluster is healed.
+    """
 
     def __init__(self, random: Random, servers: int, clients: int, duration_us: int) -> None:
         self._random = random

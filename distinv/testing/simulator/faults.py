@@ -195,17 +195,17 @@ class Trap(Fault):
         return self.writing == "birth" and isinstance(record, BootstrapRecord)
 
     def trigger(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
-        """Handle the trap being triggered, just before `server` crashes."""
+        """React when the trap is triggered, just before `server` crashes."""
         run.world.note(server.name, f"crashes {self.how} in a trap for {self.writing!r} records")
 
 
 @frozen
 class Eclipse(Trap):
-    """The leader is muted until a follower promises to a new candidate, and that follower crashes.
+    """The leader is muted until a follower makes a promise to a new candidate.
 
-    After its restart the follower hears the old leader again, while the candidate is muted for a
-    while. If the follower forgot its promise, or sent it before it was durable, both leaders can
-    commit.
+    That follower then crashes. After its restart it hears the old leader again, while the candidate
+    is muted for a while. If the follower forgot its promise, or sent the promise before it was
+    durable, both leaders can commit.
     """
 
     dark_us: int
@@ -307,7 +307,7 @@ class ChangeVote(Fault):
 
 @frozen
 class Revoke(Fault):
-    """A client's name is revoked, whether it uses a credential or the cluster key."""
+    """A client's name is revoked. The client may be using a credential or the cluster key."""
 
     client: int
 

@@ -29,7 +29,11 @@ from distinv.wire.batch import (
 )
 
 HistoryPosition: TypeAlias = tuple[int, int]
-"""A position in the history: a seq, and the number of later entries that expired reservations."""
+"""A position in the history, as a pair of numbers.
+
+The first is a seq. The second counts the log entries since that seq that caused reservations to
+expire.
+"""
 
 
 SESSION_KEPT_US = 24 * 3_600 * 1_000_000

@@ -84,7 +84,10 @@ class Plan:
     think_us: int
     """Maximum time that a caller waits before its next call."""
     tight: bool
-    """Whether limits are so small that even a short run has chunking, evictions and disk reads."""
+    """Whether the run uses very small limits.
+
+    With these limits, even a short run involves chunking, evictions and disk reads.
+    """
     duration_us: int
     """Duration of the fault phase, which is followed by the liveness phase."""
     events: int
@@ -115,9 +118,15 @@ class Plan:
     Shrinking varies it to get different delays, losses and workloads for the same plan.
     """
     multicast: str = MULTICASTS[0]
-    """Name of the multicast. It is never chosen at random, so run a campaign for each."""
+    """Name of the multicast plugin.
+
+    The plugin is never chosen at random, so each one needs its own campaign.
+    """
     shared_log: bool = False
-    """Whether a log service orders the commands instead of a leader. Never chosen at random."""
+    """Whether commands are ordered by a log service instead of by a leader.
+
+    This setting is never chosen at random.
+    """
 
     @property
     def timeout_factor(self) -> int:
@@ -148,8 +157,9 @@ class Plan:
     def expect(self, number: int) -> int:
         """Return the number of servers that an uninitialized server waits for.
 
-        The initial servers wait for exactly each other, so that only one cluster is bootstrapped. A
-        late server waits for more servers than will ever arrive with it, so it joins instead.
+        Each initial server waits for exactly the number of initial servers, so that only one
+        cluster is bootstrapped. A late server waits for more servers than will ever arrive with it,
+        so it joins the existing cluster instead.
         """
         alone = self.born or not self.late or number in self.late
         return self.servers if alone else self.servers - len(self.late)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
     from distinv.testing.simulator.simulation import Simulation
 
 TIMEOUT_US = 10_000 * MS
-"""Virtual timeout for a script's conditions, before multiplication by `Plan.timeout_factor`."""
+"""Timeout for a script's conditions, in virtual time. `Plan.timeout_factor` scales it."""
 TRANSFERS_MAX = 20
 """Maximum number of leadership transfers to attempt, since packet loss makes some fail."""
 

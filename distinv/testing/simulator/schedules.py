@@ -38,11 +38,11 @@ def _schedule(
 
 @_schedule("unsynced-change", servers=3, late=(1, 2))
 def unsynced_change(stage: Scenario) -> Script:
-    """A sole leader loses power with its 1 → 3 change unsynced.
+    """A sole voter loses power before it has synced its change from one voter to three.
 
     The new servers have the change on disk, but the leader does not. According to their logs they
-    are two of three voters, but they have no votes in the previous set. The only voter of that set
-    knows nothing of the change when it restarts, and commits on its own.
+    are two of three voters, but they have no votes in the previous voter set. When the original
+    voter restarts, it knows nothing of the change and commits entries on its own.
     """
     alone, *newcomers = stage.servers
     yield stage.until("the sole voter leads", lambda: alone.leads)
@@ -122,7 +122,7 @@ def swap_and_election(stage: Scenario) -> Script:
 
 @_schedule("leavers-switched-off", servers=5)
 def leavers_switched_off(stage: Scenario) -> Script:
-    """After a 5 → 3 change, the removed servers are switched off and the leader crashes.
+    """After a change from five voters to three, the removed servers stop and the leader crashes.
 
     One of the three remaining voters has never seen the change. It must still be able to make
     progress with the other survivor, because a removal is confirmed only when the removed server is
@@ -198,9 +198,10 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
 def promoted_unaware(stage: Scenario) -> Script:
     """The leader crashes before a promoted server has learned of its promotion.
 
-    A majority of both sets commits a 3 → 5 change, which one old voter and the second new voter
-    never see. The leader and the first new voter then crash. The second new voter is now needed for
-    a quorum, so it must respond to candidates even though it considers itself a learner.
+    Majorities of the old and the new voter set commit a change from three voters to five. One old
+    voter and the second new voter never see the change. The leader and the first new voter then
+    crash. The second new voter is now needed for a quorum, so it must respond to candidates even
+    though it considers itself a learner.
     """
     newcomers = stage.servers[3:]
     yield stage.wait_for_leader()
@@ -235,7 +236,7 @@ def promoted_unaware(stage: Scenario) -> Script:
 
 @_schedule("promise-and-restart", servers=3)
 def promise_and_restart(stage: Scenario) -> Script:
-    """A server promises to a new leader, restarts, and then hears only the old leader.
+    """A server makes a promise to a new leader, restarts, and then hears only the old leader.
 
     The old leader was paused, and resumes as if nothing had happened. The new leader has the
     promise that it needs, but is muted for a moment. If the restarted server helped the old leader

@@ -106,7 +106,9 @@ class SimServer(Process):
         """The engine's deadline as of the previous turn."""
         self._applied_at = 0
         self._crash_after: tuple[int, int] | None = None
-        """Id of the write after whose sync the server will crash, and the downtime."""
+        """A pending crash, as (write id, downtime). The server crashes once that write is
+        synced.
+        """
         self.broken = ""
         """The reason why the server can never run again, or ""."""
         self._rolled_back = False
@@ -301,7 +303,7 @@ class SimServer(Process):
         self.take_copy(copy)
 
     def restore(self, backup: Snapshot) -> Skip:
-        """Run the equivalent of `distinv restore`, and return the skipped numbers."""
+        """Run the equivalent of `distinv restore`, and return the seqs and ids that it skips."""
         world, head = self.world, backup.head
         self.node_id = node = world.random_id()
         voters = VoterSet("shop", world.random_id(), (Voter(node, self.name),))
@@ -554,7 +556,10 @@ class SimServer(Process):
         self.wake(self.world.now)
 
     def _check_deferral(self, engine: Engine, now: int) -> None:
-        """Check invariants 2 and 3 of `server/applier.py`. Client histories cover the first."""
+        """Check invariants 2 and 3 of `server/applier.py`.
+
+        Invariant 1 is covered by the checks on the clients' histories.
+        """
         node, queues = engine.node, engine.queues()
         if node.state is not ServerState.FOLLOWER or node.leader is None:
             raise SafetyViolation(f"{self.name} defers applying although it follows no leader")
@@ -566,7 +571,8 @@ class SimServer(Process):
     def _check(self, engine: Engine, now: int) -> None:
         node = engine.consensus
         node.check()
-        # A real server tolerates such peers, but here no disk has lost committed entries.
+        # A real server tolerates peers whose committed entries conflict with its own. Here a
+        # conflict is a bug, because no disk has lost committed entries.
         if node.contradicting:
             others = ", ".join(sorted(node.name_of(each) for each in node.contradicting))
             raise SafetyViolation(f"{self.name} has committed entries that conflict with {others}")

@@ -203,7 +203,7 @@ class LogSimulation(Simulation):
         return sorted(super().servers_at(target), key=lambda each: each.node_id not in homes)[:1]
 
     def start_client(self, client: SimClient) -> None:
-        # Healing starts all clients, and they must stay down after `_forget`.
+        # Healing would start all clients, but they must stay down after `_forget`.
         if not self.world.healed:
             super().start_client(client)
 
@@ -246,7 +246,11 @@ class LogSimulation(Simulation):
         super()._leave_broken(server, fault)
 
     def _behind(self) -> list[SimServer]:
-        """Compare only seqs, because empty records keep arriving and a slow disk always lags."""
+        """Return the healed servers that are down or have not reached the latest seq.
+
+        Log indexes are not compared, because empty records keep arriving and a server with a slow
+        disk would never catch up.
+        """
         seq = self.world.history.model.seq
         return [each for each in self._quorum if not each.engine or each.engine.machine.seq < seq]
 
@@ -273,7 +277,10 @@ class LogSimulation(Simulation):
         return backup.last_index + 1, restore
 
     def _write_once_more(self, witness: RelayServer, timeout_us: int) -> bool:
-        """Write a real command, because losing an empty record after a snapshot is undetectable."""
+        """Write one more command, so that the records to be lost are not all empty.
+
+        A server cannot detect the loss of an empty record that follows a snapshot.
+        """
         world, client = self.world, self.clients[0]
         client.final_done = False
         client.wind_up()

@@ -45,12 +45,15 @@ from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.world import FOREVER_US, Process, World
 
 PROGRESS_US = 20_000_000
-"""Virtual time allowed for all work to finish after healing. Earlier calls may take 10 s of it."""
+"""Virtual time allowed for all work to finish after healing.
+
+Calls that began before healing may use up 10 s of this time.
+"""
 
 EVENTS_MAX = 200_000
 FLAP_US = 700_000
 COPIES_FROM = 100
-"""First number given to copies of servers, above all regular server numbers."""
+"""Lowest server number for copies of servers. It is higher than all regular server numbers."""
 TARGET_TIMEOUT_US = 600_000
 """Time that a fault waits for its target to exist, roughly the length of an election."""
 TARGET_POLL_US = 50_000
@@ -121,9 +124,9 @@ class Outcome:
     """Virtual time at which the liveness phase began, or 0 if the run ended earlier."""
     lines: tuple[str, ...]
     struck: tuple[int, ...]
-    """Plan numbers of the faults that were injected."""
+    """The faults that were injected, by their numbers in the plan."""
     missed: tuple[int, ...]
-    """Plan numbers of the faults that found no target.
+    """The faults that found no target, by their numbers in the plan.
 
     Faults that are in neither `struck` nor `missed` were scheduled after the fault phase ended.
     """
@@ -212,7 +215,10 @@ class Simulation:
         self._scenario = None if schedule is None else Scenario(schedule, self)
 
     def _acquainted(self) -> object:
-        """Implement `History.acquainted`. A server has heard from a peer once it has its beacon."""
+        """Implement `History.acquainted`.
+
+        A server counts as having heard from a peer once it has received that peer's beacon.
+        """
         servers = (*self.servers, *self.copies)
         engines = [server.engine for server in servers if server.engine is not None]
         members = {server.node_id for server in servers if server.node_id}
@@ -472,14 +478,14 @@ class Simulation:
         last = len(self.world.history.hashes) - 1
         behind = [server for server in self._quorum if server.applied < last]
         if behind and any(server.leads for server in self.servers if server not in self._quorum):
-            return []  # A leader outside the quorum may reach only some of its servers.
+            return []  # A leader outside the quorum may reach only part of the quorum.
         return behind
 
     def _unexpired(self) -> list[int]:
         """Return the ids of the reservations that have yet to expire.
 
-        They must expire without further writes and however wrong the clocks are, provided that the
-        log has a timestamp at all.
+        As long as the log has a timestamp, they must expire even if there are no further writes and
+        the clocks are wrong.
         """
         model = self.world.history.model
         return [row["id"] for row in model.state.held()] if model.state.time_us else []

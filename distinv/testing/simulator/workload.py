@@ -46,7 +46,7 @@ class Workload:
     def __init__(self, random: Random, history: History, *, any_command: bool) -> None:
         """Create a workload. With `any_command`, it draws from all commands of the model.
 
-        Its runs then change whenever an operation is added to the model.
+        In that case, adding an operation to the model changes the run that a seed produces.
         """
         self._work = (*_WORK, *(Workload._any,) * 5) if any_command else _WORK
         self._random = random

@@ -43,7 +43,7 @@ class Clock:
         return self.base_us + world_now + world_now * self.rate_ppm // _PPM
 
     def when(self, local: int) -> int:
-        """Return the world time by which this clock shows `local`."""
+        """Return the world time at which this clock will have reached `local`."""
         return (local - self.base_us) * _PPM // (_PPM + self.rate_ppm) + 1
 
 
@@ -69,7 +69,9 @@ class Process(ABC):
         self._called_at = FOREVER_US
         """Time of the next queued `_maybe_turn` call, which is never later than `_turn_at`."""
         self._called_then = FOREVER_US
-        """Time of a later queued `_maybe_turn` call, which an earlier call has superseded."""
+        """Time of a `_maybe_turn` call that is still queued, but was superseded by one due
+        sooner.
+        """
 
     def deliver(self, data: bytes, source: Address) -> None:
         if self.alive:
@@ -147,7 +149,7 @@ class World(EventQueue):
         self.lines: list[str] | None = [] if trace else None
         self.recording: Recording | None = None
         self.key = self.first_key = self.random.randbytes(32)
-        """The cluster key that starting clients get in an encrypted run."""
+        """The cluster key that a client is given when it starts, if the run is encrypted."""
         self.keys = [self.key]
         """The cluster keys that a server with an empty disk gets."""
         self.next_key = Random(f"key {seed}").randbytes(32)

@@ -114,7 +114,10 @@ class _Checker:
     servers_compared: bool = False
 
     def can_replay(self) -> bool:
-        """Return whether a replay is possible. Indeterminate commands require the full ledger."""
+        """Return whether the history can be replayed.
+
+        If any command has an unknown outcome, a replay requires the full ledger.
+        """
         evidence = self.evidence
         if evidence.ledger.is_complete:
             return True
@@ -218,7 +221,11 @@ class _Checker:
                 self._report(kind, text, call, floor.call)
 
     def _beginnings(self) -> Iterator[tuple[int, int, int, Call]]:
-        """Yield (start time, seq, minimum increase over previously observed seqs, call)."""
+        """Yield (start time, seq, margin, call) for the calls that must respect real-time order.
+
+        The margin is the minimum amount by which the seq must exceed all seqs observed before the
+        call began.
+        """
         for placement in self.evidence.placed.values():
             yield placement.begun, placement.seq, 1, placement.call
         for call in self.evidence.calls:

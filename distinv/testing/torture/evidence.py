@@ -75,7 +75,10 @@ class Evidence:
     unplaced: list[Call] = field(factory=list)
     """Commands that may have been rejected or never executed. Each may account for one seq."""
     never: dict[str, Call] = field(factory=dict)
-    """Commands that definitely had no effect, by reference, with the call that reported this."""
+    """Commands that definitely had no effect.
+
+    Maps each command's reference to the call that reported this outcome.
+    """
     ledger: Ledger = field(factory=Ledger)
     problems: list[Problem] = field(factory=list)
 
@@ -110,7 +113,7 @@ class _Collector:
         self._attempts: dict[str, list[_Line]] = {}
         """The attempts for each caller-supplied idempotency key, in order of start time."""
         self._indeterminate: dict[str, list[_Line]] = {}
-        """Commands whose callers never learned the outcome, by reference."""
+        """Commands whose callers never learned the outcome, keyed by the command's reference."""
 
     def read(self) -> None:
         evidence = self.evidence
@@ -193,7 +196,7 @@ class _Collector:
             self._place(Placement(resolved.seq, answered, accepted, call.start, at))
 
     def _read_attempts(self, attempts: list[_Line]) -> None:
-        """Process all attempts with the same idempotency key that were not rejected."""
+        """Process the attempts that share one idempotency key, excluding rejected attempts."""
         key, reference = attempts[0][1].key, attempts[0][1].reference
         done = [call for _, call in attempts if call.outcome == "accepted"]
         resolved = self._resolved.get(key)

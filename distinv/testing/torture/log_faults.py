@@ -72,8 +72,8 @@ class LogFaults:
             status = await server.wait_ended(_TIMEOUT_S)
             if status != _FATAL_ERROR_STATUS or _LOST not in server.log:
                 raise ServerFailed(
-                    f"expected a stop for lost records, but got exit status {status}: "
-                    f"{server.describe()}"
+                    "the server should have stopped because the log lost records, but it exited "
+                    f"with status {status}: {server.describe()}"
                 )
         longest = max(servers.servers, key=lambda each: inspect(each.data_dir).position.index)
         self._log(f"all servers have stopped; creating a new log from {longest.name}")

@@ -19,7 +19,7 @@ from distinv.testing.processes import ServerFailed, ServerProcess, ServerProcess
 from distinv.testing.server_process import wait_until
 
 _TIMEOUT_S = 60.0
-"""Timeout that is generous even while leaders are being killed continually."""
+"""Timeout for membership operations, long enough even if leaders are killed continually."""
 _RETRY_S = 0.5
 
 

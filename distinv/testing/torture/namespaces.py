@@ -130,7 +130,11 @@ class Namespaces:
             self._do((*move, "br1"), (*move, "br0"))
 
     def isolate(self, server: int) -> None:
-        """Take the server's link down: at the host for odd numbers, at the bridge for even ones."""
+        """Take the server's link down.
+
+        The link goes down at the host's end if `server` is odd, and at the bridge's end if it is
+        even.
+        """
         host, port = self._hosts[server], f"p{server + 1}"
         at = (host, "eth0") if server % 2 else (self._switch, port)
         link = ("ip", "-n", at[0], "link", "set", at[1])

@@ -25,7 +25,10 @@ from distinv.testing.torture.recorder import Recorder, now_us
 
 _POLL_S = 0.02
 _DISK_S = 10.0
-"""Time to wait for a server to stop on a full disk. A server that writes stops much sooner."""
+"""Time to wait for a server to stop once its disk is full.
+
+A server that tries to write stops much sooner.
+"""
 _STOPPING_S = 2.0
 """Grace period for a server that ran out of space just before the disk was freed."""
 _READY_S = 60.0
@@ -235,7 +238,7 @@ class Nemesis:
                 await anyio.sleep(_POLL_S)
             return
         late = " ".join(server.name for server in servers if not server.is_ready)
-        raise ServerFailed(f"not ready after {_READY_S:.0f} s: {late}")
+        raise ServerFailed(f"servers not ready after {_READY_S:.0f} s: {late}")
 
     async def _fill_disk(self, fault: Fault) -> None:
         server = self._servers[-1]
@@ -337,7 +340,11 @@ class Nemesis:
     # --- victim selection -------------------------------------------------------------------------
 
     async def _victim(self, fault: Fault) -> ServerProcess | None:
-        """Return the leader or the first available server in the fault's order, or None."""
+        """Return the server that the fault should hit, or None if no server is available.
+
+        This is the leader if the fault targets it, and otherwise the first available server in
+        `fault.order`.
+        """
         if fault.at_leader:
             return await self._leader()
         for number in fault.order:
@@ -347,7 +354,10 @@ class Nemesis:
         return None
 
     async def _leader(self) -> ServerProcess | None:
-        """Return the leader, or None if it is held. Raise ServerFailed if there is no leader."""
+        """Return the leader, or None if another task is taking it down or restarting it.
+
+        Raise ServerFailed if there is no leader.
+        """
         leader = await self._processes.leader()
         return None if leader.name in self._held else leader
 

@@ -89,9 +89,12 @@ class Fault:
     at_leader: bool
     """Whether the victim is the current leader. Otherwise `order` determines the victim."""
     order: tuple[int, ...]
-    """All server numbers in random order. The first ones are the victims or form one side."""
+    """All server numbers in random order.
+
+    The victims, or the servers on one side of a partition, are taken from the front.
+    """
     side: int
-    """Number of servers on the smaller side of a partition, or partitioned from the clients."""
+    """Number of servers that a partition cuts off from the majority or from the clients."""
     way: str
     loss: float
     """Probability of loss and of delay. Duplication is a tenth as likely."""

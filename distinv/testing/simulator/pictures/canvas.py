@@ -263,7 +263,7 @@ class Canvas:
                 break
             if at_us >= window.since_us:
                 row = layout.rows[at_us]
-                # The style changes underneath the mark, if there is one.
+                # If this instant has a mark, the mark covers the point where the style changes.
                 until = min(row.top + LINE / 2, row.bottom)
                 self._bar(self._root, x, y, until, *before)
                 y = until

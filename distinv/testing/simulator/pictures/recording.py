@@ -67,7 +67,7 @@ class Recording:
         self.datagrams: list[Datagram] = []
         self.changes: list[Change] = []
         self.commits: list[tuple[int, str, int]] = []
-        """The (time, host, index) at which each new commit index was first seen."""
+        """The (time, host, index) of the first observation of each new commit index."""
         self.lines: list[Line] = []
         self.names: dict[str, str] = {}
         """Server names by host, in the order of the server numbers."""
@@ -81,7 +81,7 @@ class Recording:
         self._commit = 0
 
     def begin(self, world: World, *servers: Sequence[SimServer]) -> None:
-        """Start recording these lists of servers, which may grow later."""
+        """Start recording the servers in these lists. The lists may grow later."""
         self.world, world.recording = world, self
         self._servers = servers
 
