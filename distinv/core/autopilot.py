@@ -38,7 +38,7 @@ class Member:
     ready: bool = True
     """Whether the server has kept up with the log for a while."""
     leaving: bool = False
-    """Whether the server was asked to give up its vote, or not to accept a vote."""
+    """Whether the server was asked to give up its vote, or to remain without a vote."""
 
 
 def best_voters(

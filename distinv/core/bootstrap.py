@@ -125,15 +125,21 @@ class Bootstrap:
         self._uninitialized: dict[NodeId, _UninitializedPeer] = {}
         self._existing = self._joins = 0 if record.accepted is not None else joins
         self._last_contact_at = now
-        """Time of the last beacon of the awaited cluster, or of the last response to a proposal."""
+        """Time of the last beacon from the cluster that this server is waiting to join, or of the
+        last response to a proposal.
+        """
         self._step_us = timing.discovery_window_us // _WINDOW_STEPS
         self._steps_left = _WINDOW_STEPS
         self._propose_at = now + self._step_us
         """Time of the next attempt to propose, or of the next step of the discovery window."""
         self._abandoned = 0
-        """Number of proposals abandoned since a peer last began listing this server."""
+        """Number of proposals abandoned since the backoff was last reset, which happens when a peer
+        starts listing this server as discovered.
+        """
         self._backoff_until = now
-        """End of the backoff, which conserves the bounded list of rejected proposals."""
+        """Time at which the backoff ends. The backoff keeps the bounded list of rejected proposals
+        from filling up.
+        """
         self._offer_at = now
         self._waiting_logged_at = 0
         self._alarm_at = now

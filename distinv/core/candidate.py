@@ -119,7 +119,9 @@ class Candidate:
                 self._give_up(f"{self._node.name_of(source)} is still in contact with a leader")
 
     def _plausible(self, ballot: Ballot) -> Ballot:
-        """Return a peer's ballot, or the highest known one if its term is implausible."""
+        """Return a peer's ballot, or the highest known ballot if the peer's term is implausibly
+        high.
+        """
         return ballot if ballot.term <= self._highest.term + TERM_JUMP_MAX else self._highest
 
     # --- prepare ------------------------------------------------------------------------------
@@ -144,7 +146,7 @@ class Candidate:
         return Prepare(self.ballot, self._ordered_by, self._node.voters_index)
 
     def _prepare_new_voters(self, sets: VoterSets) -> None:
-        """Send `Prepare` to voters that a promise names but that the local log does not know."""
+        """Send `Prepare` to voters that are listed in a promise but not in the local log."""
         node = self._node
         for peer in members(sets):
             if peer not in self._asked and peer != node.self_id:
@@ -184,7 +186,7 @@ class Candidate:
                 self._count_promises()
 
     def _count_promises(self) -> None:
-        """Proceed once the promises form a quorum of the most up-to-date log's voters."""
+        """Proceed once a quorum has promised, counting the voters of the most up-to-date log."""
         node = self._node
         if node.self_id not in self._promises:
             return  # Our own promise is not durable yet.
@@ -331,8 +333,9 @@ class Candidate:
         _MESSAGES[type(message)](self, source, message)
 
     def on_ballot_rejected(self, source: NodeId, message: BallotRejected) -> None:
-        """Handle a late rejection of this server's previous leadership, so that the new ballot
-        exceeds that promise too.
+        """Handle a late rejection of the ballot in which this server previously led.
+
+        The new ballot must also exceed the promise that the rejection reports.
         """
         self._highest = max(self._highest, self._plausible(message.promised))
 

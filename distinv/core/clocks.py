@@ -48,7 +48,7 @@ class WallClock:
         anything to compare it with.
         """
         self._jumped_at: int | None = None
-        """Time of the jump that is not accepted yet, or None."""
+        """Time of a jump that has not been accepted yet, or None."""
         self._slept_us = 0
 
     def read(self, offset_us: int, now: int, slept_us: int = 0) -> bool:
@@ -88,8 +88,9 @@ class WallClock:
 
 
 _RATE_NUMERATOR, _RATE_DENOMINATOR = 9, 10
-"""Log time advances by nine seconds in ten. No clock runs 10 % fast, so nothing expires early, and
-it does no harm if a ten-minute reservation lasts eleven minutes.
+"""Log time advances by nine seconds for every ten seconds of monotonic time. No clock runs 10 %
+fast, so nothing expires early, and it does no harm if a ten-minute reservation lasts eleven
+minutes.
 """
 
 
@@ -118,7 +119,9 @@ class LogTime:
         )
 
     def when(self, time_us: int) -> int:
-        """Return the monotonic time at which log time, once started, reaches `time_us`."""
+        """Return the monotonic time at which log time reaches `time_us`. Log time must have
+        started.
+        """
         return self._seen_at - (self._time_us - time_us) * _RATE_DENOMINATOR // _RATE_NUMERATOR
 
 

@@ -33,8 +33,8 @@ def on_installed(node: Replica, event: Installed) -> None:
         node.log.install(base)
     node.refresh_voters()
     if position.ballot > node.promised:
-        # The snapshot, and therefore this log, ends in a later ballot than that of the leader that
-        # prompted the fetch.
+        # The snapshot, and therefore this log, ends in a later ballot than the ballot of the leader
+        # that told this server to fetch it.
         node.raise_promise(position.ballot)
         node.become_follower(None, node.leader_ballot)
     node.durability.installed(position.index)

@@ -56,7 +56,11 @@ def _should_yield(node: Replica, event: OtherClusterFound) -> bool:
 
 
 def successor_cluster(node: Sequencer) -> Successor | None:
-    """Return the dissolved cluster's successor, or None while this server is still needed."""
+    """Return the cluster that replaces this dissolved cluster.
+
+    Return None if the dissolution has not been applied, or if this server must still inform its
+    followers.
+    """
     entry = node.log.dissolved
     if entry is None or node.applied < entry.index:
         return None

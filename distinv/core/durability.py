@@ -51,7 +51,9 @@ class Durability:
         self.records.append(record)
 
     def hold(self, effect: Effect) -> Effect | None:
-        """Hold `effect` until all records so far are durable, or return it if they are."""
+        """Hold `effect` until all records so far are durable. If they already are, return
+        `effect`.
+        """
         write_id = self.next_write_id if self.records else self.next_write_id - 1
         if write_id <= self.durable_write_id:
             return effect

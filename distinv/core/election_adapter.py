@@ -19,13 +19,15 @@ _ACTIONS_MAX = 64
 """Maximum number of actions per call. A well-behaved election needs one per member."""
 
 _SENDS_MAX = 64
-"""Maximum number of messages per heartbeat interval. An election that responds to each message with
-several others would otherwise flood the network and drown out the leader's heartbeats.
+"""Maximum number of messages per heartbeat interval.
+
+Without this limit, an election that sends several messages for each message it receives would flood
+the network and drown out the leader's heartbeats.
 """
 
 _CALLS_PER_GAP = 10
-"""Maximum number of deadline calls per heartbeat interval, so that a plugin that is always due
-cannot keep the server busy.
+"""Maximum number of `on_deadline` calls per heartbeat interval, so that a plugin whose deadline is
+always due cannot keep the server busy.
 """
 
 
@@ -38,10 +40,10 @@ class ElectionAdapter:
         self._self_id = self_id
         self._gap_us = timing.heartbeat_us
         self.members: tuple[NodeId, ...] = ()
-        """The voters in play, as last reported to the plugin."""
+        """The members of the active voter sets, as last reported to the plugin."""
         self._next_nomination = 0
         self._not_before = 0
-        """Earliest time of the next deadline call, whatever deadline the plugin requests."""
+        """Earliest time of the next `on_deadline` call, whatever deadline the plugin requests."""
         self._timing = timing
         self._last_error = ""
         """The last plugin error that was logged."""

@@ -101,7 +101,7 @@ class Submit(_Value, frozen=True):
 
 
 class Tick(_Value, frozen=True):
-    """Advance log time to `due_us`, when something expires, unless another write does."""
+    """Advance log time to the expiry time `due_us`, unless another write is about to do so."""
 
     due_us: int
 
@@ -111,7 +111,7 @@ class AppendNoop(_Value, frozen=True):
 
 
 class Read(_Value, frozen=True):
-    """Request the index for a linearizable read; `ReadReady` or `ReadFailed` responds."""
+    """Request the index for a linearizable read. The response is `ReadReady` or `ReadFailed`."""
 
     request_id: int
 
@@ -201,7 +201,9 @@ class MulticastMessage(_Value, frozen=True):
 
 
 class SendEntries(_Value, frozen=True):
-    """Send an `Append`, or a `PullReply` if `pulled`, reading from storage if needed."""
+    """Send an `Append`, or a `PullReply` if `pulled` is true. The entries are read from storage if
+    necessary.
+    """
 
     to: NodeId
     ballot: Ballot
@@ -212,14 +214,14 @@ class SendEntries(_Value, frozen=True):
 
 class FetchSnapshot(_Value, frozen=True):
     """Fetch a snapshot from `source`, which has compacted the entries that this node needs, then
-    step `Installed`.
+    pass `Installed` to `step`.
     """
 
     source: NodeId
 
 
 class Write(_Value, frozen=True):
-    """Write these records atomically and durably, then step `Persisted(write_id)`."""
+    """Write these records atomically and durably, then pass `Persisted(write_id)` to `step`."""
 
     write_id: int
     records: tuple[Record, ...]
@@ -265,9 +267,10 @@ class DropSubmissions(_Value, frozen=True):
 class AdminResult(_Value, frozen=True):
     """Outcome of an admin request.
 
-    For a voter change, `done` means that a majority of the voters knows that it is committed. If
-    not `done`, `detail` gives the reason: "no_leader" or "not_leader" (retry at the next leader),
-    "not_yet" (still in progress), "overloaded", "unknown_server", or a human-readable explanation.
+    For a voter change, `done` means that a majority of the voters knows that the change is
+    committed. If not `done`, `detail` gives the reason: "no_leader" or "not_leader" (retry at the
+    next leader), "not_yet" (still in progress), "overloaded", "unknown_server", or a human-readable
+    explanation.
     """
 
     request_id: int
@@ -276,7 +279,9 @@ class AdminResult(_Value, frozen=True):
 
 
 class Probe(_Value, frozen=True):
-    """Check whether the peer's port is still open, and step `PeerRefused` if it is not."""
+    """Check whether the peer's port is still open. If it is closed, pass `PeerRefused` to
+    `step`.
+    """
 
     peer: NodeId
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 from distinv.config import Timing
 
 _WEIGHT = 8
-"""Each arrival moves the mean by an eighth of the difference."""
+"""Each new interval moves the mean by an eighth of the difference between the two."""
 
 _TIMES_MEAN = 3
 _SCORE_MAX = 4
@@ -30,8 +30,8 @@ class LocalHealth:
         self._worsened_at = 0
 
     def observe(self, due: int, now: int) -> int:
-        """Record that a timer due at `due` ran at `now`. Return the delay if it is excessive,
-        otherwise 0.
+        """Record that a timer ran at `now` when it was scheduled for `due`. Return the delay if it
+        is excessive, otherwise 0.
         """
         late_us = now - due
         if late_us > self._late_us:

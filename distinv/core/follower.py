@@ -27,8 +27,8 @@ from distinv.wire.messages import (
 )
 
 _PRIORITY_LEVELS = 4
-"""Number of priority levels for postponed campaigns. Even in the largest cluster, no more servers
-than this wait for each other.
+"""Number of priority levels for postponed campaigns. Even in the largest cluster, at most this many
+servers take turns to campaign.
 """
 
 
@@ -153,7 +153,7 @@ class Follower:
             return
         node.adopt(entries)
         if log.last.ballot == message.ballot:
-            node.campaigns.campaign_at = None  # A candidate was able to win.
+            node.campaigns.campaign_at = None  # The election has produced a working leader.
         # A faulty leader may have truncated the log below what was verified.
         verified = min(self.verified, log.last_index)
         self.verified = max(verified, previous.index + len(entries))
@@ -164,8 +164,8 @@ class Follower:
             self._acknowledge()
 
     def _contradicts(self, positions: Iterable[Position]) -> bool:
-        """Return whether the leader's entries conflict with locally committed entries, and if so,
-        stop following it.
+        """Return whether the leader's entries conflict with locally committed entries. If they do,
+        stop following that leader.
         """
         node = self._node
         for position in positions:
@@ -212,7 +212,7 @@ class Follower:
             self._ack_due = self._node.durability.durable_index < self.verified
 
     def _extend_candidate_time(self) -> None:
-        """Extend the candidate's time once our promise is durable and can be sent."""
+        """Give the candidate more time to win, once our promise is durable and can be sent."""
         node = self._node
         if self._promise_pending and node.promise_write_id <= node.durability.durable_write_id:
             self._promise_pending = False

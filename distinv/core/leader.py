@@ -55,11 +55,11 @@ from distinv.wire.messages import (
 
 WRITES_IN_FLIGHT_MAX = 1
 """Maximum number of concurrent batch writes. The next batch forms while the previous batch syncs,
-so more concurrent writes would only be smaller.
+so allowing more writes would only make each batch smaller.
 """
 _MIN_TENURE_WRITES = 8
-"""Minimum time, measured in writes, for which a leader serves a majority before it prepares a new
-ballot to include one more server.
+"""Minimum time for which a leader serves with a majority before it prepares a new ballot to include
+one more server. The unit is the duration of a disk write.
 """
 
 
@@ -84,14 +84,16 @@ class Leader:
         self._heartbeat_at = node.now
         self._next_check_at = node.now + node.timing.heartbeat_us
         """Time of the next periodic check of the followers. It is separate from the heartbeat
-        timer, which reads postpone by sending their own heartbeats.
+        timer, because every read sends its own heartbeats and so postpones that timer.
         """
         self._queue: list[LogCommand] = []
         self.transfer = LeadershipTransfer(node, self)
         self._missing: tuple[NodeId, ...] = ()
         self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
         self._follower_reads: dict[int, tuple[NodeId, int]] = {}
-        """Sender and number of each follower's pending `ReadIndex` request, by read id."""
+        """The sender and request number of each pending `ReadIndex` request from a follower, by
+        read id.
+        """
         self._next_follower_read_id = -1
         self.changes = Reconfiguration(node, self)
         self.gate = VersionGate(node, self)
@@ -113,7 +115,7 @@ class Leader:
         self._queue += commands
 
     def tick(self, due_us: int) -> None:
-        """Append an empty batch, so that everything due by log time `due_us` expires."""
+        """Append an empty batch, in order to expire everything that is due by log time `due_us`."""
         if self.transferring:
             return  # The successor must be able to catch up completely.
         if self.serving and not self._queue and self.gate.may_append(EntryKind.COMMANDS):
@@ -188,8 +190,8 @@ class Leader:
         return max(log_time_us, node.clock_us) if node.clocks.trusted(node.sets) else log_time_us
 
     def append_voters(self, payload: bytes) -> None:
-        """Append a voter set. It takes effect immediately, alongside the previous set until it is
-        known to be committed.
+        """Append a voter set. It takes effect immediately, but the previous set also stays active
+        until the new set is known to be committed.
         """
         if not self.gate.may_append(EntryKind.VOTERS):
             return
@@ -277,7 +279,9 @@ class Leader:
     def _on_heartbeat_ack(
         self, source: NodeId, progress: FollowerProgress, ack: HeartbeatAck
     ) -> None:
-        """Record the follower's version and abstention, and check for missing entries."""
+        """Record the follower's protocol version and whether it abstains from voting, and check for
+        missing entries.
+        """
         if self._node.note_protocol(source, ack.protocol):
             self.gate.refresh()
         # A server stops abstaining only when it is promoted or restarted. Any other report that it
@@ -334,7 +338,7 @@ class Leader:
             return  # This responds to a message sent before the catch-up began.
         before_covered = progress.sent < message.previous_index <= progress.covered
         if progress.mode is Mode.STREAM and before_covered:
-            return  # This responds to a message sent before the missing entries.
+            return  # The rejected message was sent before the missing entries were resent.
         matches = min(message.matches, message.previous_index, self._node.log.last_index)
         if matches < self._node.log.base.index:
             self._send_snapshot_needed(source, progress)
@@ -352,7 +356,9 @@ class Leader:
         node.send(peer, SnapshotNeeded(self.ballot, node.log.base.index))
 
     def _send_missing(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """Send the entries after `progress.sent`: all if they are few, else one chunk."""
+        """Send the entries after `progress.sent`: all of them if there are few, otherwise one
+        chunk.
+        """
         node, log = self._node, self._node.log
         previous = log.position(progress.sent)
         if previous is None:
@@ -405,7 +411,9 @@ class Leader:
         self._count_acks()
 
     def _count_acks(self) -> None:
-        """Commit what a quorum holds durably, once that includes this leader's no-op."""
+        """Commit the entries that are durable on a quorum, provided that they include this leader's
+        no-op.
+        """
         node = self._node
         held = {peer: each.verified for peer, each in self._peers.items()}
         held[node.self_id] = node.durability.durable_index
@@ -508,7 +516,7 @@ class Leader:
         heard = [peer for peer in self._peers if self.reaches(peer)]
         successor = self.transfer.successor
         if successor is not None and successor not in heard:
-            # The successor responds to no leader until its own promise is durable.
+            # The successor does not respond to any leader until its own promise is durable.
             timeout_us = node.with_writes_us(node.timing.quorum_us, 2)
             if node.now - self._peers[successor].last_heard <= timeout_us:
                 heard.append(successor)
@@ -683,7 +691,9 @@ class Leader:
 
     @property
     def followers(self) -> ItemsView[NodeId, FollowerProgress]:
-        """The progress of all followers: the voters in every set in play, and the learners."""
+        """The progress of all followers: the members of every active voter set, and the
+        learners.
+        """
         return self._peers.items()
 
     @property

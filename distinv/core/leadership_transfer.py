@@ -104,9 +104,9 @@ class LeadershipTransfer:
         return max(ranked)[-1] if ranked else None
 
     def begin_for_better_clock(self) -> None:
-        """Transfer leadership to a server whose clock agrees with a majority, if any.
+        """Transfer leadership to a server whose clock agrees with a majority, if there is one.
 
-        The leader first waits to learn which servers are leaving, because such a server would
+        The leader first waits to learn which servers are leaving, because a leaving server would
         transfer leadership back.
         """
         node = self._node
@@ -122,7 +122,7 @@ class LeadershipTransfer:
             self.begin(self.best_successor(better))
 
     def maybe_preempt(self) -> None:
-        """With `preempt`, transfer leadership to an eligible server with a higher id."""
+        """If `preempt` is set, transfer leadership to an eligible server with a higher id."""
         node = self._node
         settled = node.now - self._since > node.timing.suspect_ceiling_us
         if not node.preempt or self.target is not None or not self._leader.serving or not settled:

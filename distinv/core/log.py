@@ -73,8 +73,8 @@ class Log:
     def base_at(self, index: int) -> BaseRecord:
         """Return the base record that replaces the entries up to `index` in a compaction.
 
-        The log must hold `index`, and `index` must be committed, so that the last voter set up to
-        it is the set in force.
+        The log must hold `index`, and `index` must be committed, so that the last voter set at or
+        before `index` is the set in force.
         """
         position = self.position(index)
         assert position is not None
@@ -89,8 +89,10 @@ class Log:
         )
 
     def should_compact(self, limits: Limits) -> bool:
-        """Return whether compaction is worthwhile, because the excess is a quarter of the retention
-        limit in entries or bytes.
+        """Return whether compaction is worthwhile.
+
+        It is worthwhile once the log exceeds its retention limit by a quarter, in entries or in
+        bytes.
         """
         index = self.compactable_index(limits.log_keep_entries, limits.log_keep_bytes)
         count = index - self.base.index
@@ -223,8 +225,8 @@ class Log:
     def guess_match(self, index: int, ballot: Ballot) -> int:
         """Return the highest index at which this log may match a log that has `ballot` at `index`.
 
-        This is the last local index, at most `index`, whose ballot is not above `ballot`. All later
-        entries certainly differ (Raft, section 5.3).
+        This is the index of the last local entry at or before `index` whose ballot is not above
+        `ballot`. All later entries certainly differ (Raft, section 5.3).
         """
         guess = min(index, self.last.index)
         while guess > self.base.index:

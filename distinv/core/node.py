@@ -5,9 +5,9 @@ messages. The roles are implemented in `follower.py`, `candidate.py` and `leader
 shared state in `replica.py`. Time is passed in as integer microseconds, randomness comes from an
 injected `random.Random`, and durability is reported back as an event.
 
-The protocol combines ballots that have owners and promises that report log positions (Viewstamped
-Replication Revisited, Liskov and Cowling 2012) with the log rules of Raft (Ongaro and Ousterhout
-2014). docs/protocol.md describes where it departs from these papers.
+Each ballot has an owner and each promise reports a log position, as in Viewstamped Replication
+Revisited (Liskov and Cowling 2012). The log rules are those of Raft (Ongaro and Ousterhout 2014).
+docs/protocol.md describes where it departs from these papers.
 """
 
 from __future__ import annotations
@@ -86,7 +86,9 @@ class Node(Replica):
 
     def _take_first_role(self) -> None:
         self._deadline: int | None = None
-        """Cached deadline; never later than the actual one while `_deadline_known`."""
+        """Cached deadline. While `_deadline_known` is true, it is never later than the actual
+        deadline.
+        """
         self._deadline_known = False
         self._checked = 0
         self.role = Follower(self)
@@ -443,7 +445,9 @@ def _on_append(node: Node, source: NodeId, message: Append) -> None:
 
 
 def _on_pull(node: Node, source: NodeId, message: Pull) -> None:
-    """Serve a candidate's pull. Any server that holds the requested log may do so."""
+    """Respond to a candidate's request for entries. Any server that holds the requested log may
+    respond.
+    """
     until = node.log.position(message.until_index)
     after, base = message.after, node.log.base.index
     if until is None or until.ballot != message.until_ballot:

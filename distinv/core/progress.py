@@ -35,7 +35,9 @@ class FollowerProgress:
     sent: int = 0
     """Last index sent during catch-up."""
     covered: int = 0
-    """Last index of the message that carried all missing entries at once."""
+    """Index of the last entry in the catch-up message that carried all the missing entries at
+    once.
+    """
     in_ballot: bool = False
     """Whether the follower has promised this ballot or responded in it, so that the ballot is on
     its disk.
@@ -109,10 +111,11 @@ class LeaderDiskMonitor:
         self.appended_at = node.now
         """Time at which the leader appended its last entry."""
         self._measured_at = -1
-        """Append time of the entry that `_others_us` refers to."""
+        """Time at which the leader appended the entry for which `_others_us` was measured."""
         self._others_us = 0
-        """Time that the followers needed for the last entry. It is measured from the append,
-        because the leader's own write may have started later, after waiting for another write.
+        """Time that the followers took to make the last entry durable. It is measured from the
+        append, because the leader's own write may have started later, after waiting for another
+        write.
         """
 
     def is_too_slow(self, acknowledged: Mapping[NodeId, int]) -> bool:

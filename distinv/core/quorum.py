@@ -1,4 +1,4 @@
-"""Quorums over the voter sets in play (invariant 5)."""
+"""Quorums over the active voter sets (invariant 5)."""
 
 from __future__ import annotations
 
@@ -11,13 +11,15 @@ from distinv.entry import Entry, EntryKind, NodeId, VoterSet, decode_voters
 from distinv.wire.messages import VotersInPlay
 
 VoterSets = Sequence[Sequence[NodeId]]
-"""The voter sets in play: one set, or both the old and the new set until a change is known to be
-committed.
+"""The active voter sets. There is normally one, but both the old and the new set are active until a
+change is known to be committed.
 """
 
 
 def majority(count: int) -> int:
-    """Return the smallest group size at which any two groups out of `count` voters intersect."""
+    """Return the size of a majority of `count` voters, the smallest size at which any two groups
+    must overlap.
+    """
     return count // 2 + 1
 
 
@@ -29,14 +31,16 @@ def is_quorum(sets: VoterSets, servers: Collection[NodeId]) -> bool:
 
 
 def can_win(sets: VoterSets, rejected: Collection[NodeId]) -> bool:
-    """Return whether a quorum is still possible without the servers that have rejected."""
+    """Return whether a quorum is still possible without the servers that have sent a rejection."""
     return bool(sets) and all(
         sum(voter not in rejected for voter in voters) >= majority(len(voters)) for voters in sets
     )
 
 
 def quorum_value(sets: VoterSets, value_of: Mapping[NodeId, int]) -> int:
-    """Return the highest value that a majority of each set has reached (0 if missing)."""
+    """Return the highest value that a majority of each set has reached. A server without a value
+    counts as 0.
+    """
     value = None
     for voters in sets:
         ascending = sorted([value_of.get(voter, 0) for voter in voters])
@@ -52,16 +56,16 @@ def members(sets: VoterSets) -> tuple[NodeId, ...]:
 
 
 # --- membership -------------------------------------------------------------------------------
-# The voter sets in play are derived from the log, never from which servers were seen recently
+# The active voter sets are derived from the log, never from which servers were seen recently
 # (invariant 5).
 #
 # A new voter set takes effect as soon as it is appended. Until it is known to be committed, the
-# previous set stays in play too, and every quorum needs a majority of each. This follows
-# ZooKeeper's dynamic reconfiguration (Shraer, Reed, Malkhi and Junqueira, ATC 2012).
+# previous set stays active too, and every quorum needs a majority of each. This follows ZooKeeper's
+# dynamic reconfiguration (Shraer, Reed, Malkhi and Junqueira, ATC 2012).
 
 
 class Membership:
-    """Cache of the voter sets in play.
+    """Cache of the active voter sets.
 
     Call `refresh` again after every change to the log's voter entries, and after committing such an
     entry.
@@ -74,16 +78,17 @@ class Membership:
         self.unknown_from = 0
         """Index of the first voter entry that was not known to be committed at the last refresh."""
         self.sets: VoterSets = ()
-        """The voter sets in play."""
+        """The active voter sets."""
         self.voters: tuple[NodeId, ...] = ()
-        """The members of all sets in play, in ascending order."""
+        """The members of all active voter sets, in ascending order."""
 
     def current(self) -> VoterSet | None:
         """Return the latest voter set in the log, whether committed or not."""
         return self._log.voters_at(self._log.voter_indexes[-1]) if self._log.voter_indexes else None
 
     def _indexes_in_play(self, commit: int) -> list[int]:
-        """Return the indexes of the last committed voter entry and any later entry; at most two.
+        """Return the indexes of the last committed voter entry and of the next one, if there is
+        one.
 
         A voter entry is appended only after the previous voter entry is committed. Even a server
         that has forgotten its commit index therefore knows that all voter entries but the last are
@@ -110,7 +115,7 @@ class Membership:
         assert commit < self.unknown_from, "a voter set was committed without a refresh"
 
     def describe(self, commit: int) -> tuple[VotersInPlay, ...]:
-        """Return the voter sets in play, in the form that a promise reports them."""
+        """Return the active voter sets, in the form in which a promise reports them."""
         return tuple(
             VotersInPlay(
                 index, self._log.ballot_at(index), self._log.voters_at(index).ids, index <= commit

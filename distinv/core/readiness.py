@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # The leader imports this module.
 
 
 class Readiness:
-    """Polled repeatedly until a proposed voter set has proved that it is available."""
+    """A check that the leader polls until a proposed voter set has proved that it is available."""
 
     def __init__(self, node: Replica, leader: Leader) -> None:
         self._node = node
@@ -27,11 +27,15 @@ class Readiness:
         self._wanted: tuple[NodeId, ...] = ()
         """The voter set being checked; empty if there is none."""
         self._round = 0
-        """A heartbeat round. A follower that echoes it has responded since the check began."""
+        """Number of a heartbeat round. A follower that echoes this number has responded since the
+        check began.
+        """
         self._sent_at = node.now
         self._timeout_us = 0
         self._tested: tuple[NodeId, ...] = ()
-        """The voter set that `_test_index` is for. It survives brief changes of plan."""
+        """The voter set that the entry at `_test_index` tests. It is kept if the leader briefly
+        considers another set.
+        """
         self._test_index = 0
         """Index of the test entry. A server that acknowledges it has proved that it can write."""
         self._tested_at = node.now

@@ -18,8 +18,8 @@ from distinv.entry import NodeId
 
 _DOUBLINGS_MAX = 4
 _IN_FLIGHT_MAX = 16
-"""Maximum number of requests in flight. With the doubling timeout, this allows a response to take
-two seconds.
+"""Maximum number of requests in flight. Since the retry timeout doubles, this is enough for a
+response that takes two seconds.
 """
 
 
@@ -137,12 +137,14 @@ class ReadIndexRequests:
         return self._number
 
     def deadline(self, interval_us: int) -> int | None:
-        """Return the time of the next retry, or None. `end_turn` sends first requests."""
+        """Return the time of the next retry, or None. The first attempt is sent by `end_turn`."""
         in_progress = self.waiting and self._in_flight
         return self._sent_at + self._timeout_us(interval_us) if in_progress else None
 
     def on_response(self, number: int, now: int) -> tuple[int, ...]:
-        """Remove and return the reads that the response to request `number` serves."""
+        """Remove and return the reads that can be served now that request `number` has been
+        answered.
+        """
         until = self._in_flight.pop(number, None)
         if until is None:
             return ()

@@ -2,7 +2,7 @@
 
 Each such entry contains the whole new set. The leader appends no change before its own no-op is
 committed, or while an earlier change may still be uncommitted. This ensures that at most two sets
-are in play, the new set and its predecessor. (Raft's single-server changes originally lacked the
+are active: the new set and its predecessor. (Raft's single-server changes originally lacked the
 no-op rule; see Ongaro's thesis, chapter 4.) A new server remains a learner until it has kept up for
 a while.
 
@@ -61,8 +61,8 @@ class Reconfiguration:
         self._since = node.now
         self._next_check_at = node.now + node.timing.autopilot_us
         self._commits = deque([(node.now, node.log.last_index)])
-        """The (time, commit index) at each heartbeat of the last second. A follower keeps up if it
-        durably holds everything up to the oldest of these indexes.
+        """The (time, commit index) at each heartbeat of the last second. A follower counts as
+        keeping up if it durably holds everything up to the oldest of these indexes.
         """
         self._readiness = Readiness(node, leader)
         self.requests: list[_VoteRequest] = []
@@ -73,15 +73,17 @@ class Reconfiguration:
         self._deferred: set[NodeId] = set()
         """Servers whose removal was requested, and rejected with "not_yet"."""
         self._requested_votes: dict[NodeId, bool] = {}
-        """Whether each server should vote, according to admin requests; dropped when the server
-        falls silent. A server that knows of its removal reports it in `HeartbeatAck.abstains`, so
-        that later leaders learn of it too.
+        """Whether each server should vote, according to admin requests. A server's entry is dropped
+        when it falls silent. A server that knows of its removal reports it in
+        `HeartbeatAck.abstains`, so that later leaders learn of it too.
         """
 
     # --- requests -----------------------------------------------------------------------------
 
     def change_vote(self, request: VoteChange) -> None:
-        """Add or remove a voter, and respond once a majority of the new set knows."""
+        """Add or remove a voter, and respond once a majority of the new set knows about the
+        change.
+        """
         node, server = self._node, request.server
         rejection = self._check_request(server, votes=request.votes)
         if rejection is None and not request.confirmed and self._would_leave_too_few(request):
@@ -365,9 +367,10 @@ class Reconfiguration:
         return self.is_leaving(server) or (server in self._deferred and not self._settled)
 
     def _abstains(self, server: NodeId) -> bool:
-        """Return whether a learner may have been removed, and has not been asked back.
+        """Return whether a learner may have been removed and has not been asked to vote again.
 
-        Only the learner itself may know of its removal, so it abstains until it reports otherwise.
+        The learner may be the only server that knows of its removal, so it is assumed to abstain
+        until it reports otherwise.
         """
         progress = self._leader.progress_of(server)
         may = progress is not None and progress.abstains is not False
@@ -438,8 +441,9 @@ class Reconfiguration:
         self._requested_votes.pop(peer, None)
 
     def on_abstains(self, peer: NodeId) -> None:
-        """Handle a peer's report of whether it abstains. From now on the peer itself remembers the
-        request.
+        """Handle a peer's report of whether it abstains from voting.
+
+        From now on, the peer itself remembers the admin request about its vote.
         """
         self._settle_requests()
         if peer not in self._voting() and not any(each.server == peer for each in self.requests):

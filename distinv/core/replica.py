@@ -37,8 +37,8 @@ from distinv.wire.messages import BallotRejected, Promise
 
 
 _DOUBLINGS_MAX = 3
-"""A campaign needs two round trips and two writes, each of which may take a second
-(`disk_stall_us`).
+"""Limit on the backoff. A campaign needs two round trips and two writes, each of which may take a
+second (`disk_stall_us`).
 """
 
 
@@ -56,8 +56,8 @@ class Campaigns:
     failed: int = 0
     """Number of failed campaigns, by this node and by others."""
     campaign_at: int | None = None
-    """Time at which to campaign if there is still no leader. None once a leader has replicated an
-    entry or this node has campaigned.
+    """Time at which to campaign if there is still no leader. It is None once a leader has
+    replicated an entry or this node has campaigned.
     """
     waited_for: int = 0
     """Number of other campaigns that this node has waited for since `campaign_at` was set."""
@@ -158,12 +158,13 @@ class Replica(Sequencer):
         self.random = startup.random
         self.preempt = preempt
         self._abstains_from: int | None = None
-        """Index of the voter set that removed this server on request, or None. Only a later voter
-        set, also made on request, ends the abstention. This is not persisted, because restarting a
-        server is taken as a wish to use it again.
+        """Index of the voter set that removed this server on request, or None.
+
+        The server abstains from voting until a later voter set, also created on request, includes
+        it. This is not persisted, because restarting a server is taken as a wish to use it again.
         """
         self.sets: VoterSets = ()
-        """The voter sets in play (invariant 5)."""
+        """The active voter sets (invariant 5)."""
         self.promised: Ballot = recovered.promised
         """The highest ballot promised. It never decreases, and is durable before any peer learns of
         it (invariant 2).
@@ -219,8 +220,8 @@ class Replica(Sequencer):
             self._out.append(ready)
 
     def hold_for_promise(self, effect: Effect) -> None:
-        """Emit `effect` only once the current promise is durable. If it already is, do not wait for
-        other writes.
+        """Emit `effect` only once the current promise is durable. If the promise is already
+        durable, emit `effect` without waiting for other writes.
         """
         if self.promise_write_id > self.durability.durable_write_id:
             self.hold(effect)
@@ -335,10 +336,12 @@ class Replica(Sequencer):
             self.emit(MembersChanged())
 
     def wants_log(self) -> bool:
-        """Return whether to ask a leader for the log, because no leader is sending it.
+        """Return whether this server should ask for the log, because no leader is sending it
+        entries.
 
-        This applies even if the local log lists it as a voter. It may have been removed since. Only
-        a leader could tell it so, and no leader has it among its followers.
+        This applies even if the local log lists this server as a voter, because it may have been
+        removed since. Only a leader could report the removal, and no leader would have this server
+        among its followers.
         """
         return not self.hears_leader()
 

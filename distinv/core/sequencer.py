@@ -58,7 +58,7 @@ class Sequencer(ABC):
     role: object = None
     """The `Follower`, `Candidate` or `Leader`, if servers have roles."""
     voters: tuple[NodeId, ...] = ()
-    """The members of all voter sets in play, in ascending order. May include this server."""
+    """The members of all active voter sets, in ascending order. May include this server."""
 
     def __init__(self, startup: Startup) -> None:
         recovered, applied = startup.recovered, startup.applied
@@ -118,7 +118,7 @@ class Sequencer(ABC):
 
     @abstractmethod
     def is_due(self, now: int) -> bool:
-        """Return whether `TimeReached` should be stepped now."""
+        """Return whether `TimeReached` should be passed to `step` now."""
 
     @abstractmethod
     def check(self) -> None:
@@ -166,7 +166,9 @@ class Sequencer(ABC):
         return True
 
     def holdouts(self) -> tuple[Holdout, ...]:
-        """While serving, return the known members that hold back `cluster_protocol`."""
+        """Return the known members that keep `cluster_protocol` from rising. Valid only while
+        serving.
+        """
         return ()
 
     def other_voters(self) -> tuple[NodeId, ...]:
@@ -259,8 +261,8 @@ class Sequencer(ABC):
         return _DEAD_DISK * self.timing.disk_stall_us
 
     def with_writes_us(self, time_us: int, writes: int) -> int:
-        """Return `time_us` plus the expected duration of `writes` consecutive writes on a disk like
-        the local disk.
+        """Return `time_us` plus the time that `writes` consecutive writes are expected to take,
+        judging by the local disk.
         """
         return time_us + writes * self.durability.slowest_us
 

@@ -42,12 +42,12 @@ class Session:
     nonce: int
     name: str
     used: int
-    """Stamp of the session's last log command, which determines the order of eviction."""
+    """Log position (stamp) of the session's last command. It determines the order of eviction."""
     used_us: int
     last: int = 0
     """The last number decided. Numbers are decided without gaps."""
     closed: bool = False
-    """Whether the session is closed, so that no number after `last` will ever be decided."""
+    """Whether the session is closed, so that no command after `last` will ever be applied."""
     results: dict[int, bytes] = field(factory=dict)
     """Results of the commands `first..last`, by number."""
     results_bytes: int = 0
@@ -176,7 +176,9 @@ class SessionTable:
         return state if number == state.last + 1 else Skip.GAP
 
     def has_room(self, state: Session, size: int) -> bool:
-        """Return whether a result of `size` bytes fits, or must be recorded in short form."""
+        """Return whether a result of `size` bytes fits. If it does not, it must be recorded in
+        short form.
+        """
         return state.results_bytes + size <= self._limits.session_results_bytes
 
     def record(self, state: Session, result: bytes) -> None:
@@ -188,7 +190,7 @@ class SessionTable:
             self._drop_oldest(state)
 
     def _drop_oldest(self, state: Session) -> None:
-        """Drop the oldest results that exceed the session window."""
+        """Drop the oldest results until the rest fit in the session window."""
         while len(state.results) > self._limits.session_window:
             state.results_bytes -= len(state.results.pop(state.first))
             state.first += 1

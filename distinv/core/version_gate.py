@@ -1,8 +1,8 @@
 """The version gate, which restricts what a leader may append so that rolling upgrades are safe.
 
 An entry kind introduced by a newer protocol version is not appended until every server that will
-store it is known to support that version. This includes every voter in every set in play, and every
-learner. A member is assumed to support the version that it last reported to this process (see
+store it is known to support that version. This includes every member of every active voter set, and
+every learner. A member is assumed to support the version that it last reported to this process (see
 `protocols.py`), or the oldest version if it has reported none.
 
 A server that still encounters an unknown entry kind, because it was downgraded, stops (see
@@ -35,8 +35,8 @@ class VersionGate:
             server: reported.at + node.timing.link_idle_us
             for server, reported in node.protocols.heard.items()
         }
-        """Learners that have not joined this leader yet, each with the time until which it counts
-        as a member.
+        """Learners that have not joined this leader yet, each with the time at which it stops
+        counting as a member.
         """
         self.protocol = PROTOCOL_VERSIONS[0]
         """The newest protocol version that all members support."""
@@ -69,7 +69,7 @@ class VersionGate:
         return all(each.joined_empty is not None for _, each in self._leader.followers)
 
     def holdouts(self) -> tuple[Holdout, ...]:
-        """Return the members that keep `protocol` below this server's."""
+        """Return the members that keep `protocol` below this server's own version."""
         return tuple(
             Holdout(self._name_of(server), protocol, self._leader.reaches(server))
             for server, protocol in self._versions()

@@ -29,7 +29,7 @@ def on_pre_vote(node: Replica, source: NodeId, message: PreVote) -> None:
 
 
 def was_removed(node: Replica, source: NodeId, voters_index: int) -> bool:
-    """Return whether `source` is not a voter here and knows of no newer voter set.
+    """Return whether `source` is neither a voter in the local log nor aware of a newer voter set.
 
     Such a server is ignored, because a removed server that is unaware of its removal would
     otherwise disrupt the cluster forever.

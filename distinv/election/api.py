@@ -23,7 +23,9 @@ from distinv.entry import Ballot, NodeId
 
 @frozen
 class SendElection:
-    """Action: send `body` to the election of the same name on one peer. The message may be lost."""
+    """Action: send `body` to one peer, whose election of the same name receives it. The message may
+    be lost.
+    """
 
     to: NodeId
     body: bytes

@@ -1,4 +1,4 @@
-"""Timeouts with which an election waits for the nominee's campaign.
+"""Timeouts that limit how long an election waits for the nominee's campaign.
 
 A nominee has to win a pre-vote, get promises written to disk, synchronize its log and commit an
 entry. Waiting slightly too long costs only that time, whereas restarting too early makes two
@@ -19,7 +19,9 @@ trips and two disk writes.
 
 
 def backoff_us(timing: Timing, random: Random, rounds: int) -> int:
-    """Return the timeout in microseconds after `rounds` (1 or more) leaderless elections."""
+    """Return the timeout in microseconds after `rounds` (1 or more) elections have failed to
+    produce a leader.
+    """
     doublings = min(max(rounds - 1, 0), _DOUBLINGS_MAX)
     return (timing.election_answer_us << doublings) + jitter_us(timing, random)
 

@@ -145,7 +145,8 @@ class Bully:
         if self.phase is Phase.ASKING and not self._higher():
             return self._win(now)  # The only higher id is now suspected.
         if had_leader and self.phase is Phase.WAITING and self._nominee == self.self_id:
-            # The core ignored the nomination while it was in contact with that leader.
+            # The core ignored the earlier nomination, because it was still in contact with that
+            # leader.
             return self._win(now)
         return ()
 

@@ -160,8 +160,8 @@ class Ring:
         """The current leader, or None if there is none or it is suspected."""
         self._suspected: NodeId | None = None
         self._number = 0
-        """The highest known election number. In IDLE that election is over, and its messages are
-        stale.
+        """The highest known election number. In the IDLE phase, that election is over, and its
+        messages are stale.
         """
         self._best: int = 0
         """The highest id forwarded in this election."""

@@ -106,8 +106,8 @@ class Acknowledged(Protocol):
     """Optional interface for a strategy that keeps sent messages until they have arrived."""
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> Iterable[MulticastAction]:
-        """Note that `peer` has received everything that the first `count` calls of `on_send`
-        addressed to it.
+        """Note that `peer` has received all of its messages from the first `count` calls of
+        `on_send`.
 
         This is called a few milliseconds after sending for most messages, but not for all.
         """

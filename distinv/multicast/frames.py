@@ -25,8 +25,8 @@ PART = 1
 LAST = 2
 """Segment `number` of the stream, and the last segment of its message."""
 BEGIN = 3
-"""Sent over the link: the receiver should expect segment `number` of this stream next, by either
-path.
+"""Sent over the link: the receiver should expect segment `number` of this stream next, either from
+the group or over the link.
 """
 ANNOUNCE = 4
 """Sent to the group: all segments below `number` were sent. The content lists the servers that must
@@ -37,8 +37,8 @@ ACK = 5
 PROBE = 6
 """Sent to the group to find out which servers receive it. The content is padding."""
 HEARD = 7
-"""The response to `PROBE`, sent over the link. It also serves as an `ACK` of the known stream, or
-has stream 0 if none is known.
+"""The response to `PROBE`, sent over the link. It also serves as an `ACK` of the stream that the
+receiver knows. If the receiver knows no stream, the stream id is 0.
 """
 
 _HEAD = Struct(">BBQQ")

@@ -17,11 +17,14 @@ from distinv.multicast.api import Deliver, MulticastAction, Unicast
 from distinv.multicast.frames import ACK, LAST, Frame, encode_frame, encode_ranges, ranges_of
 
 ACKS_PER_WINDOW = 8
-"""Acknowledgements per window, needed for messages that are larger than the window. Otherwise the
-core's acknowledgements suffice, and the sender polls if they are late.
+"""Number of acknowledgements per window. They are needed for messages that are larger than the
+window. For other messages the core's acknowledgements suffice, and the sender polls if they are
+late.
 """
 _DOUBLINGS_MAX = 2
-"""A gap is requested at least every four `link_nak_us`, because it blocks all later segments."""
+"""A missing segment blocks all later segments, so the interval between requests for it is at most
+four times `link_nak_us`.
+"""
 
 
 def _size_of(frame: Frame) -> int:
@@ -47,7 +50,9 @@ class GroupReceiver:
         self._limits = limits
         self._order = Reordering[Frame](first, _size_of, 2 * limits.link_window_bytes)
         self._request_at: int | None = None
-        """Time of the next check for gaps to request; never later than the earliest gap is due."""
+        """Time of the next check for gaps. It is never later than the earliest time at which a gap
+        must be requested.
+        """
         self._ack_at: int | None = None
         self._unacknowledged = 0
         self._unacknowledged_bytes = 0
@@ -111,7 +116,9 @@ class GroupReceiver:
             self._ack_at = soon if self._ack_at is None else min(self._ack_at, soon)
 
     def _request_time(self, now: int) -> int:
-        """Return a random time to request a gap, since other servers may share it."""
+        """Return a time at which to request missing segments. It is random, because other servers
+        may be missing them too.
+        """
         spread_us = self._timing.link_ack_us
         return now + spread_us // 4 + self._random.randrange(spread_us)
 
@@ -169,7 +176,9 @@ class GroupReceiver:
         return []
 
     def _take_due_gaps(self, now: int) -> list[tuple[int, int]]:
-        """Return the ranges to request: gaps that are due, plus any never requested."""
+        """Return the ranges to request: the gaps whose retry is due, and those that have never been
+        requested.
+        """
         gaps = self._order.gaps
         missing: list[int] = []
         if any(gap.ask_at <= now for gap in gaps.values()):

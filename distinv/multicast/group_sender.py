@@ -42,7 +42,9 @@ from distinv.multicast.frames import (
 GROUPED_MIN = 2
 """A single peer is better served over its link."""
 CAUGHT_UP = 64
-"""Maximum number of segments that may still be in flight on a member's link when it is grouped."""
+"""Maximum number of segments that may still be in flight on a member's link when the member
+switches to the group.
+"""
 REPAIRS_MAX = 48
 """Maximum number of segments retransmitted per request. The next request covers the rest."""
 PROBES = 10
@@ -50,8 +52,8 @@ PROBES = 10
 drop them all.
 """
 EXCLUSION_DOUBLINGS = 3
-"""A peer that was dropped from the group is excluded for 0.8 s, and for twice as long each further
-time.
+"""A peer that was dropped from the group is excluded for 0.8 s. The exclusion doubles each time
+that the peer is dropped again.
 """
 _DOUBLINGS_MAX = 9
 """The probe interval and the exclusion time grow to about a minute."""
@@ -73,8 +75,8 @@ class _Member:
     """A peer that has been sent the `BEGIN` of the stream."""
 
     acked: int = 0
-    """For a grouped member, all segments below this number have arrived or are in flight on its
-    link.
+    """If the member is served through the group, all segments below this number have arrived or are
+    in flight on its link.
     """
     progressed_at: int = 0
     hears: bool = True
@@ -109,13 +111,19 @@ class GroupSender:
         self._messages = 0
         """Number of calls of `send`."""
         self._ends: deque[tuple[int, int]] = deque()
-        """For each message in `_kept`, its call number and the number after its last segment."""
+        """For each message in `_kept`, the number of the `send` call and the segment number at
+        which the next message starts.
+        """
         self._timed = (0, 0)
-        """Call number and send time of the message whose acknowledgement time is being measured."""
+        """The message whose acknowledgement is being timed: the number of its `send` call, and the
+        time at which it was sent.
+        """
         self._timed_by: dict[NodeId, None] = {}
         """The members that have not acknowledged the measured message yet."""
         self._smoothed_us = 0
-        """Smoothed acknowledgement time without loss, including the peer's disk write."""
+        """Smoothed time until an acknowledgement arrives if nothing is lost. It includes the peer's
+        disk write.
+        """
         self._bytes = 0
         """Total size of all segments so far."""
         self._acked_bytes = 0
@@ -124,11 +132,11 @@ class GroupSender:
         """Time since which the window has been full, or None."""
         self._next_check_at: int | None = None
         self._probes = 0
-        """Number of probes since a peer was last found to receive the group."""
+        """Number of probes sent since a peer last confirmed that it receives group datagrams."""
         self._probe_at = 0
         self._exclusions: dict[NodeId, tuple[int, int]] = {}
-        """For each peer dropped from the group, the number of times and the end of its current
-        exclusion.
+        """For each peer that was dropped from the group, how often it was dropped and when its
+        current exclusion ends.
         """
         self._logged_working: bool | None = None
         """Whether the last log message said that the group works, or None if nothing was logged."""
@@ -180,7 +188,9 @@ class GroupSender:
                 self._members[peer].progressed_at = now
 
     def _pump(self, actions: list[MulticastAction], now: int) -> None:
-        """Send queued segments as far as the window of the slowest grouped member allows."""
+        """Send as many queued segments as fit in the window of the slowest member that is served
+        through the group.
+        """
         limits, kept, base = self._limits, self._kept, self._base
         while self._sent < self._next:
             segment = kept[self._sent - base]
@@ -221,7 +231,9 @@ class GroupSender:
         return actions
 
     def _leave(self, leaving: Sequence[NodeId], actions: list[MulticastAction], now: int) -> None:
-        """Remove members, and begin a new stream that they will not take for theirs."""
+        """Remove members, and begin a new stream so that the removed members ignore later
+        segments.
+        """
         if leaving:
             for peer, member in self._members.items():
                 if member.grouped:
@@ -254,12 +266,14 @@ class GroupSender:
         self._free()
 
     def _repeat_all(self, peer: NodeId, member: _Member, actions: list[MulticastAction]) -> None:
-        """Resend every segment that the member may lack over its link."""
+        """Use the member's link to resend every segment that the member may lack."""
         for index in range(member.acked - self._base, len(self._kept)):
             actions.append(Unicast(peer, self._kept[index].frame))
 
     def _free(self) -> None:
-        """Discard the segments that every grouped member has acknowledged."""
+        """Discard the segments that have been acknowledged by every member that is served through
+        the group.
+        """
         if not self._grouped:
             self._forget_all()
             return
@@ -283,7 +297,7 @@ class GroupSender:
     # --- probing ------------------------------------------------------------------------------
 
     def _probe(self, actions: list[MulticastAction], now: int) -> None:
-        """Send a probe to the group, unless all peers are already grouped."""
+        """Send a probe to the group, unless all peers are already served through it."""
         if self._segment_bytes <= 0:
             self._probe_at = now + (self._timing.retry_us << _DOUBLINGS_MAX)
             self._warn_once(_NO_GROUP, actions)
@@ -461,7 +475,9 @@ class GroupSender:
     def _serve_over_links(
         self, slow: Sequence[NodeId], actions: list[MulticastAction], now: int
     ) -> None:
-        """Drop slow members from the group temporarily, for longer each time."""
+        """Drop slow members from the group temporarily. Each exclusion of a member is longer than
+        the last.
+        """
         for peer in slow:
             member = self._members[peer]
             member.ready = member.hears = False

@@ -148,8 +148,8 @@ class AdminRequests:
     ) -> Revocation | None:
         permissions, revoke = self._permissions, request.what == "revoke"
         revoked = permissions.machine.revoked
-        # A server that is down cannot report its protocol, but the log may show that all servers
-        # already support it.
+        # A server that is down cannot report its protocol version, but the log may show that all
+        # servers already support the required version.
         protocol = max(view.protocol, permissions.machine.cluster_settings.protocol)
         rejection = ""
         if not request.name:

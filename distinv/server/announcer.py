@@ -167,7 +167,7 @@ class Announcer:
         )
 
     def on_notice(self, notice: Notice, now: int) -> None:
-        """Log a peer with a different key or version, at a limited rate."""
+        """Log that a peer uses a different key or version. The message is rate-limited."""
         host, port = notice.address
         if not self._warnings.allows((notice.kind, notice.address), now):
             return
@@ -177,7 +177,9 @@ class Announcer:
 
     @property
     def remembered(self) -> tuple[int, int]:
-        """The numbers of remembered servers and remembered other clusters."""
+        """The number of remembered servers, and the number of remembered clusters other than this
+        one.
+        """
         return self.server_list.remembered, len(self._alarms)
 
     # --- the status ---------------------------------------------------------------------------
@@ -185,7 +187,9 @@ class Announcer:
     def status(
         self, machine: Machine, number: int, digest: StoreDigest | None
     ) -> messages.StatusReply:
-        """Return the status shown by `distinv status`. With a digest, report that digest's seq."""
+        """Return the status shown by `distinv status`. If `digest` is given, the status reports the
+        seq at which it was computed.
+        """
         node, settings = self._node, self._settings
         return messages.StatusReply(
             number,

@@ -47,9 +47,11 @@ class Applier:
         self.waiting = False
         """Whether committed entries are waiting to be applied."""
         self.defer_until = 0
-        """One heartbeat after the store last caught up, or 0 while there is a backlog."""
+        """The time one heartbeat interval after the store last caught up, or 0 while there is a
+        backlog.
+        """
         self.has_readers_until = 0
-        """Time until which a client that recently sent a query is expected to send another."""
+        """Time until which further queries are expected, because a client recently sent one."""
 
     def on_committed(self, effect: events.Committed, now: int) -> None:
         self.commit = max(self.commit, effect.index)

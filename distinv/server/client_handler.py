@@ -100,7 +100,9 @@ class ClientHandler:
         self.not_appended: dict[str, int] = {}
         """Number of rejected command attempts, by reason."""
         self.on_answered: Callable[[Request, int, bytes], None] | None = None
-        """Observer callback, given each accepted command, its arrival time and result."""
+        """Observer callback that receives each accepted command, its arrival time and its
+        result.
+        """
 
     # --- output for the engine ----------------------------------------------------------------
 
@@ -229,8 +231,8 @@ class ClientHandler:
         elif self._try_forward(client, message):
             pass
         elif rejection is not None and not (taken and self.view.serving):
-            # An open request from an earlier leadership keeps its waiter, because it may still be
-            # applied.
+            # If a request to open a session was appended in an earlier leadership, its client keeps
+            # waiting, because the request may still be applied.
             self._reject(client, key, message.copy, rejection)
         elif taken:
             self._opening[message.nonce] = _Waiter(client, message.copy)
@@ -303,8 +305,8 @@ class ClientHandler:
                 self._reject(client, key, message.copy, rejection)
             return
         if applied is None and self._may_be_opened_later(session):
-            # The command might hit a gap, and a delayed duplicate of its record might still take
-            # effect.
+            # The command might be skipped because of a gap in its session, and a delayed duplicate
+            # of its log record might still take effect afterwards.
             self._reject(client, key, message.copy, "overloaded")
             return
         # A serving leader has applied everything from earlier leaderships, so a session's commands
@@ -345,8 +347,8 @@ class ClientHandler:
             return False
         needed = command.protocol
         if needed > self._machine.cluster_settings.protocol:
-            # Only the log can enable a protocol, because this server's view may change before it
-            # appends.
+            # A protocol version counts as enabled only once the log says so, because this server's
+            # view of the cluster may change before the command is appended.
             detail = None
             if needed > self.view.protocol:
                 detail = self.view.explain_protocol("the command", needed)

@@ -113,7 +113,8 @@ class ClientReads:
     def after_barrier(
         self, client: NodeId | None, number: int, callback: Callable[[], None]
     ) -> None:
-        """Call `callback` once everything that any server has acknowledged is applied here.
+        """Call `callback` once this server has applied every write that any server has
+        acknowledged.
 
         If the barrier fails and `client` is given, the client's query `number` fails too.
         """
@@ -187,7 +188,7 @@ class ClientReads:
             return
         if self._denies(read.client, read.query, read.claims):
             return
-        # The read is linearizable, so no server has reached that seq.
+        # The read is linearizable, so if this server has not reached `min_seq`, no server has.
         if read.query.min_seq > self._machine.seq:
             self._fail_lost(read.client, read.query)
             return

@@ -56,7 +56,9 @@ class ClusterKeys:
         self._announce = announce
         self._log = context.log
         self.dropped: tuple[bytes, ...] = ()
-        """Fingerprints of the keys dropped by the entries applied so far."""
+        """Fingerprints of the keys that have been dropped, according to the entries applied so
+        far.
+        """
         if keyring is not None:
             self._endpoint.change_seals(keyring.seals)
 

@@ -28,7 +28,9 @@ class SettingsProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
         self._limits = encode_limits(limits)
-        """This server's shared limits. `OtherLimits` excludes peers whose limits differ."""
+        """This server's values of the limits that all servers must share. `OtherLimits` excludes
+        peers whose values differ.
+        """
         self.forget()
 
     def forget(self) -> None:

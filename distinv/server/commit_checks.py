@@ -32,7 +32,9 @@ class CommitChecks:
         self._check_at = 0
 
     def on_request(self, client: NodeId, number: int) -> None:
-        """Start a check after a barrier, so that a lagging server counts no old entries."""
+        """Start a check after a read barrier, so that a lagging server does not mistake old entries
+        for new commits.
+        """
         self._client_handler.reads.after_barrier(client, number, lambda: self._wait(client, number))
 
     def _wait(self, client: NodeId, number: int) -> None:
@@ -53,7 +55,9 @@ class CommitChecks:
         self.waiting.clear()
 
     def monitor(self, now: int) -> None:
-        """Update `stalled_us`, and check an idle log. Call this about once a second."""
+        """Update `stalled_us`, and request a test entry if the log is idle. Call this about once a
+        second.
+        """
         node, interval_us = self._context.node, self._context.timing.commit_check_us
         if node.applied != self._applied:
             self._applied, self._expected_since = node.applied, None

@@ -141,7 +141,7 @@ class Control:
         def answer(digest: StoreDigest | None, now: int) -> None:
             status = self.status(message.number, digest if may_read() else None)
             if claims is not None:
-                # The key list names other clients.
+                # Omit the list of keys, because it would reveal the names of other clients.
                 status = msgspec.structs.replace(status, keys=())
             self._send(client, status, now)
 

@@ -62,7 +62,7 @@ class _OtherCluster:
 
 
 class Dissolving:
-    """Tracks same-named and dissolved clusters for one engine."""
+    """Tracks, for one engine, the dissolved clusters and the other clusters with the same name."""
 
     def __init__(self, context: Context, remembered: Sequence[Dissolved]) -> None:
         """`remembered` lists the dissolved clusters that this server belonged to, oldest first."""

@@ -79,7 +79,9 @@ class DuplicateIdentity:
         self._max_remembered = limits.notices_max
         self._log = log
         self._uptime_by_nonce: OrderedDict[int, int] = OrderedDict()
-        """This process's uptime when each probe was sent, by nonce, oldest first."""
+        """For each probe's nonce, this process's uptime when the probe was sent. The oldest probe
+        comes first.
+        """
         self._addresses: OrderedDict[Address, _AddressState] = OrderedDict()
 
     @property
@@ -96,7 +98,11 @@ class DuplicateIdentity:
         return IdentityProbe(self._node, nonce, self._boot)
 
     def on_own_id_seen(self, address: Address, now: int) -> IdentityProbe | None:
-        """Return a rate-limited probe after seeing our id from another process or in a replay."""
+        """Return a probe after our id was seen in a message from another process or in a replayed
+        message.
+
+        Return None if the rate limit does not allow a probe yet.
+        """
         state = self._state_of(address, now)
         if now < state.probe_at:
             return None
@@ -148,7 +154,8 @@ class DuplicateIdentity:
     def _started_first(self, other: IdentityConflict, asked_us: int, now_us: int) -> bool:
         """Return whether the other process started first.
 
-        Its uptime was read at some point between our own uptimes `asked_us` and `now_us`.
+        The other process read its uptime at some point while our own uptime was between `asked_us`
+        and `now_us`.
         """
         if other.up_us > now_us:
             return True

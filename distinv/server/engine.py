@@ -314,7 +314,8 @@ class Engine:
             self._step(tick, now)
         watchers = self._watchers.take(self.machine, now)
         if watchers and not self.node.stalled:
-            # A stalled server cannot see new changes. Without a reply, watchers try another server.
+            # A stalled server cannot see new changes. It sends no reply, so that watchers try
+            # another server.
             self.client_handler.reads.answer_watchers(watchers)
         request = self.leaving.on_deadline(now)
         if isinstance(request, events.VoteChange):
@@ -447,7 +448,9 @@ class Engine:
         return self.peers.dissolving.remembered
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
-        """Return the status shown by `distinv status`. With a digest, report that digest's seq."""
+        """Return the status shown by `distinv status`. If `digest` is given, the status reports the
+        seq at which it was computed.
+        """
         return self.control.status(number, digest)
 
     def servers(self) -> tuple[messages.ServerInfo, ...]:
@@ -469,7 +472,9 @@ class Engine:
     # --- callbacks for the components ---------------------------------------------------------
 
     def _update_leadership_view(self) -> None:
-        """Refresh `client_handler.view` if it is stale. Requests in a datagram share a refresh."""
+        """Refresh `client_handler.view` if it is stale. One refresh serves all the requests in a
+        datagram.
+        """
         if self._view_is_current:
             return
         self._view_is_current = True

@@ -51,7 +51,9 @@ class Forwarder:
     def __init__(self, limits: Limits) -> None:
         self._count_max = limits.pending_commands
         self._bytes_max = limits.client_window_bytes
-        """One client's window, because the link to the leader has other traffic too."""
+        """The limit is only one client's window, because the link to the leader carries other
+        traffic too.
+        """
         self._bytes = 0
         self.waiting: dict[Key, _Forwarded] = {}
 
@@ -66,7 +68,9 @@ class Forwarder:
         return msgspec.structs.replace(message, pass_on=False)  # Forward at most one hop.
 
     def decided(self, each: CommandResult) -> tuple[NodeId, Answer] | None:
-        """Return the client that is waiting for an applied command and its reply, if any."""
+        """Return the client that is waiting for this applied command, if any, together with the
+        reply to send.
+        """
         key = (0, each.nonce) if each.kind == "opened" else (each.session, each.number)
         if key not in self.waiting or each.kind not in _ANSWERED:
             return None
@@ -82,7 +86,7 @@ class Forwarder:
         return waiter.client, RequestNotAppended(*key, waiter.copy, "session_expired", "", 0, None)
 
     def on_rejected(self, message: RequestNotAppended) -> NodeId | None:
-        """Return the client to notify that the leader rejected this attempt, if any."""
+        """Return the client, if any, that must be told that the leader rejected this attempt."""
         key = (message.session, message.number)
         waiter = self.waiting.get(key)
         if waiter is None:

@@ -109,8 +109,8 @@ class Histories:
         client: NodeId | None,
         callback: Callable[[bool], None],
     ) -> None:
-        """Call `callback` with the verdict, after a barrier if needed. Notify `client` if that
-        fails.
+        """Call `callback` with the result of `holds`, after a read barrier if necessary. If the
+        barrier fails, notify `client`.
         """
         held = holds()
         if held is None:

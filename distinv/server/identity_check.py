@@ -41,10 +41,11 @@ class IdentityCheck:
         log: Callable[[str, str], None],
         now: int,
     ) -> None:
-        """Prepare the check for the `node` id and `boot` number that the server would use.
+        """Prepare the check. `node` and `boot` are the id and boot number that the server would
+        use.
 
-        `make_endpoint` must return endpoints that share one temporary id and boot number, which
-        are never used for anything else. `log(text, level)` logs a message.
+        `make_endpoint` must return endpoints that share one temporary id and boot number, which are
+        never used for anything else. `log(text, level)` logs a message.
         """
         self._endpoint = make_endpoint()
         self._receiver = make_endpoint()

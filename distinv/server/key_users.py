@@ -28,10 +28,14 @@ class KeyUsers:
         self._endpoint = endpoint
         self._server_name = server_name
         self._seen: dict[tuple[str, str, int, bytes], int] = {}
-        """Time when each credential name, host or server last used each key, most recent last."""
+        """The time at which each user (a credential name, host or server) last used each key. The
+        most recent use comes last.
+        """
 
     def update(self, now: int) -> None:
-        """Record the current key users. Call this more often than idle peers expire."""
+        """Record the current key users. The interval between calls must be shorter than the timeout
+        for idle peers.
+        """
         client_handler, keys, seen = self._client_handler, self._endpoint.key_prints, self._seen
         if not keys:
             return

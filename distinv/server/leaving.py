@@ -70,7 +70,8 @@ class Leaving:
         """Handle a rejection. Unless it is temporary, the server stays in the cluster."""
         if self.next_check_at is None:
             return
-        # A leader that does not know this server yet will learn of it from its beacon.
+        # If the leader does not know this server yet, it will discover it from this server's
+        # beacons.
         if reason in RETRY_REASONS or reason == UNKNOWN:
             # Retry at the next check, because leadership may change again within
             # `admin_timeout_us`.

@@ -99,7 +99,9 @@ class Machine(Protocol):
         ...
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:
-        """Return the checksum of the last ledger row up to that position, or None past the end."""
+        """Return the checksum of the last ledger row at or before this position, or None if the
+        position is past the end of the ledger.
+        """
         ...
 
     def has_lost(self, seq: int) -> bool:
@@ -121,7 +123,9 @@ class Machine(Protocol):
 
     @property
     def due_us(self) -> int | None:
-        """Log time of the next expiry, which takes effect with the first entry at or after it."""
+        """Log time of the next expiry. The expiry takes effect with the first entry whose timestamp
+        is at least this time.
+        """
         ...
 
     def has_nothing_new(self, data: bytes) -> bool:
@@ -133,11 +137,15 @@ class Machine(Protocol):
         ...
 
     def slow_query_reader(self, data: bytes) -> Callable[[], bytes]:
-        """Return a function that runs a slow query in any thread, on this state or a later one."""
+        """Return a function that runs a slow query against this state or a later state. The
+        function can run in any thread.
+        """
         ...
 
     def digest_reader(self) -> Callable[[], StoreDigest]:
-        """Return a function that digests this state or a later one, in any thread."""
+        """Return a function that computes the digest of this state or a later state. The function
+        can run in any thread.
+        """
         ...
 
     @property

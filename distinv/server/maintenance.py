@@ -55,7 +55,9 @@ class Maintenance:
         return jobs
 
     def _checkpoint_due(self, machine: Machine, now: int) -> bool:
-        """Return whether enough was written for a checkpoint, or compaction is due."""
+        """Return whether enough has been written to justify a checkpoint, or whether compaction is
+        due.
+        """
         if now >= self.next_check_at:
             self.next_check_at = now + self._timing.compact_us
             if self._node.log.should_compact(self._limits):

@@ -5,9 +5,9 @@ The plugin is then disabled and this server's links are reset. The reset tells b
 in-flight messages are lost, so the core determines each server's position again. From then on,
 messages go to each peer separately over the links, which are FIFO and gap-free.
 
-This server still understands plain multicast messages from others, as sent by "fanout", and by
-"group" to peers that cannot receive from the group. With any other strategy, the leader repeatedly
-finds this server lagging and catches it up.
+This server still understands plain multicast messages from others, which "fanout" always sends and
+"group" sends to peers that cannot receive from the group. If the leader uses any other strategy, it
+repeatedly finds that this server is lagging and sends it the missing entries.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ WRAPPING_BYTES = len(encode(MulticastBody(bytes(1 << 16)))) - (1 << 16)
 """Number of bytes that encoding adds to a multicast body."""
 
 _ACTIONS_MAX = 1_000_000
-"""Limit that cuts off an endless iterator. It exceeds the segment count of the largest message to
-all peers.
+"""Maximum number of actions per call, so that an endless iterator is cut off. The limit is high
+enough to send every segment of the largest message to every peer.
 """
 _LEVELS = ("debug", "info", "warning", "error")
 
@@ -96,7 +96,9 @@ class Multicaster:
         self._call_strategy(lambda: strategy.on_send(peers, body, now), now)
 
     def receive(self, incoming: Incoming, body: bytes, now: int) -> None:
-        """Handle a peer's multicast message, received over the link (`fresh`) or from the group."""
+        """Handle a peer's multicast message. It arrived over the link if `incoming.fresh` is true,
+        and otherwise from the group.
+        """
         strategy = self.strategy
         if strategy is not None:
             self._call_strategy(lambda: strategy.on_message(incoming.peer, body, now), now)
@@ -114,7 +116,9 @@ class Multicaster:
             self._call_strategy(lambda: strategy.on_peer_lost(peer, now), now)
 
     def deadline(self) -> int | None:
-        """Return when `on_deadline` is due. An always-due strategy cannot cause a busy loop."""
+        """Return the time at which `on_deadline` is due. A strategy whose deadline is always due
+        cannot cause a busy loop.
+        """
         try:
             due = None if self.strategy is None else self.strategy.deadline()
             if due is None or due > self._called_at:
@@ -224,7 +228,9 @@ class Stability:
         self._ballot: Ballot | None = None
         self._count = 0
         self._last_entries: deque[tuple[int, int]] = deque(maxlen=_TRACKED_MAX)
-        """Each message's last log index and the message count at that point, both ascending."""
+        """For each message, the index of its last entry and the number of messages sent up to that
+        point. Both values are ascending.
+        """
 
     def on_sent(self, message: Append) -> None:
         self._count += 1
@@ -235,7 +241,9 @@ class Stability:
             self._last_entries.append((message.entries[-1].index, self._count))
 
     def on_ack(self, ack: AppendAck) -> int:
-        """Return how many messages, counted from the first, the peer has (0 if unknown)."""
+        """Return how many consecutive messages the peer has received, starting with the first, or 0
+        if this is unknown.
+        """
         found = 0
         if ack.ballot == self._ballot:
             for index, count in reversed(self._last_entries):

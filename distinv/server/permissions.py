@@ -22,7 +22,9 @@ CLAIMS_SINCE = 2
 """First protocol version in which servers check `Request.claims`."""
 
 _UNKNOWN_CLAIMS = Claims("?", 0, 0, ())
-"""Stand-in for claims that cannot be decoded, such as a newer release's. It permits nothing."""
+"""Stand-in for claims that cannot be decoded, such as those of a newer release. It permits
+nothing.
+"""
 
 _LAST_S = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp())
 
@@ -48,8 +50,8 @@ class Permissions:
         ids.
         """
         self.revoking: dict[str, None] = {}
-        """Names whose revocation this leader has submitted. Later commands would follow it in the
-        log.
+        """Names whose revocation this leader has submitted. Any later command would come after the
+        revocation in the log.
         """
 
     @property
@@ -99,7 +101,8 @@ class Permissions:
         return not known and opened_at(session) > self.machine.position.index
 
     def check_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
-        """Return (reason, detail) if the sender of a command is revoked or expired, else None.
+        """Return (reason, detail) if the sender's name is revoked or its credential has expired,
+        else None.
 
         Call this only on a serving leader, because a follower may be behind. If `claims` is given,
         the caller must already have checked the session.
@@ -109,7 +112,8 @@ class Permissions:
             return "overloaded", ""
         name = self.machine.session_name(session) if claims is None else claims.name
         if not command:
-            # A cancellation only fills a gap, and revoking a name closes its sessions.
+            # An empty command is a cancellation, which only fills a gap in the session's numbers. A
+            # revoked name has no open sessions.
             return ("session_expired", "") if name in self.machine.revoked else None
         denied = "" if name is None else self.check_name(name, claims)
         return ("permission_denied", denied) if denied else None

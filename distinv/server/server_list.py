@@ -54,7 +54,9 @@ class ServerList:
         self._newcomers: list[NodeId] = []
         """Clients that have not received a list yet."""
         self._sent_to_peers: dict[NodeId, Servers] = {}
-        """While leading, the list that each peer was sent over its current link."""
+        """The list that this server, as leader, last sent to each peer over the peer's current
+        link.
+        """
         self._refresh_at = now
 
     # --- incoming information -----------------------------------------------------------------
@@ -110,7 +112,9 @@ class ServerList:
         self.is_changed = True
 
     def refresh(self, now: int) -> None:
-        """Periodically pick up replication progress and, without a leader, silent servers."""
+        """Check periodically whether the list has changed, because of replication progress or, if
+        there is no leader, because servers have fallen silent.
+        """
         if self._node.leader is None:
             self.is_changed = True
         if now >= self._refresh_at:
@@ -232,7 +236,9 @@ class ServerList:
         return beacon.name if unnamed and beacon is not None and beacon.name else name
 
     def _as_follower(self) -> dict[int, ServerInfo]:
-        """Build the list from the last leader's list and, without a leader, from recent contact."""
+        """Build the list from the most recent list that a leader sent. If there is no leader, also
+        take recent contact with each server into account.
+        """
         node, voters = self._node, self._voters()
         from_leader = self._leader_list.servers if self._leader_list is not None else ()
         found = {info.node: info for info in from_leader}
@@ -267,7 +273,7 @@ class ServerList:
         return "unreachable" if gone else "follower" if votes else "learner"
 
     def _seen_recently(self, server: int) -> bool:
-        """Return whether `server` recently sent a voter message or a beacon."""
+        """Return whether `server` recently sent a beacon or, as a voter, any message."""
         node, beacon = self._node, self._beacons.get(NodeId(server))
         since = self._node.now - self._timing.suspect_ceiling_us
         spoke_at = node.voters_heard.get(NodeId(server), since)

@@ -50,7 +50,9 @@ class SnapshotFetch:
         """Head of a fully received snapshot that is waiting to be verified and installed."""
 
     def want(self, source: NodeId, above: int, now: int) -> None:
-        """Start fetching a snapshot from `source` that extends beyond entry `above`."""
+        """Start fetching a snapshot from `source`. The snapshot must extend beyond entry
+        `above`.
+        """
         if self.complete is not None:
             return
         self._wanted_from = above
@@ -98,7 +100,7 @@ class SnapshotFetch:
             self.stop()
             return None
         self._awaiting_response = True
-        self._request_at = now + self._timing.client_answer_us  # unless it answers
+        self._request_at = now + self._timing.client_answer_us  # A response resets this timer.
         digest = b"" if self._head is None else self._head.digest
         return self.source, SnapshotPull(digest, self._offset, self._wanted_from)
 

@@ -28,7 +28,9 @@ class _Watcher:
     client: NodeId
     query: Query
     claims: Claims | None
-    """Stored here because the client handler may have forgotten the client before the reply."""
+    """The client's claims, kept here because the client handler may forget the client before the
+    reply is sent.
+    """
     until: int
     """Time at which the watcher gets an empty response."""
 

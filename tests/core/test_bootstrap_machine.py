@@ -174,7 +174,7 @@ def test_one_proposal_is_accepted_and_others_are_rejected_permanently() -> None:
     assert responses(again.on_offer(NodeId(3), second, 0)) == [BootstrapReply(20, False, first)]
 
 
-def test_acceptance_is_abandoned_only_when_it_cannot_win() -> None:
+def test_accepted_proposal_is_abandoned_only_when_it_cannot_win() -> None:
     machine = bootstrap(1)
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     machine.on_response(NodeId(2), BootstrapReply(10, False, None), 0)

@@ -51,7 +51,7 @@ def test_servers_whose_pulls_fail_campaign_at_most_once(seed: int) -> None:
     assert len(set(before)) == len(before)
 
 
-def test_campaign_turns_are_reset_once_there_is_a_leader() -> None:
+def test_scheduled_campaigns_are_canceled_once_there_is_a_leader() -> None:
     cluster = CoreCluster(3)
     leader = cluster.settle()
     assert all(server.node.campaigns.campaign_at is None for server in cluster.servers.values())

@@ -117,7 +117,7 @@ def test_pre_vote_grant_overrides_an_earlier_denial() -> None:
     assert cluster.messages(Prepare, 1)
 
 
-def test_candidate_prepares_above_a_late_ballot_rejection() -> None:
+def test_late_ballot_rejection_raises_the_candidates_next_ballot() -> None:
     """The server led in term 3, and only now learns that a peer has promised term 9."""
     cluster = isolated_pre_vote(3, dict.fromkeys(THREE, Ballot(3, A)))
     cluster[1].turn(events.Received(B, BallotRejected(Ballot(3, A), Ballot(9, C), 0)))

@@ -231,7 +231,7 @@ def test_suspension_does_not_restart_the_wait_for_a_clock_jump() -> None:
     assert found.offset_us == EPOCH + 2 * HOUR
 
 
-def test_log_time_when_is_the_inverse_of_at() -> None:
+def test_log_time_methods_when_and_at_are_inverses() -> None:
     found = LogTime()
     assert found.at(5) == 0, "the log has no timestamp yet"
     found.observe(EPOCH, 1_000)

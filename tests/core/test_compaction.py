@@ -60,7 +60,7 @@ def test_follower_missing_compacted_entries_resumes_from_a_snapshot() -> None:
     assert cluster[3].node.log.base.index >= leader.node.log.base.index
 
 
-def test_leader_repeats_behind_until_a_snapshot_is_installed() -> None:
+def test_leader_resends_behind_message_until_a_snapshot_is_installed() -> None:
     cluster, leader = short()
     cluster.heal()
     assert cluster.run(5_000, lambda: len(cluster[3].fetches) > 2)
@@ -125,7 +125,7 @@ def test_restarted_server_resumes_at_the_index_of_its_store() -> None:
     assert cluster.run(1_000, lambda: cluster.numbers()[-1] == 99)
 
 
-def test_ack_below_the_log_base_makes_the_leader_send_behind() -> None:
+def test_ack_below_the_log_base_triggers_a_behind_message() -> None:
     """The acknowledgement was in flight while the link was lost and the log was compacted."""
     cluster, leader = short()
     role: Any = leader.node.role

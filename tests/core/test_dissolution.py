@@ -321,7 +321,7 @@ def test_accepted_proposal_of_a_dissolved_cluster_is_abandoned() -> None:
     assert bootstrap.record().refused == (HIGHER,)
 
 
-def test_cluster_gone_affects_only_uninitialized_servers() -> None:
+def test_cluster_gone_event_affects_only_uninitialized_servers() -> None:
     cluster = CoreCluster(3, bootstrapped=False, expect=3)
     cluster.isolate(1)
     cluster[1].turn(

@@ -107,7 +107,7 @@ def test_local_pause_does_not_count_as_leader_silence() -> None:
     assert not each.hears(slept + FLOOR)
 
 
-def test_excuse_does_not_move_last_heard_into_the_future() -> None:
+def test_discounting_a_pause_does_not_move_last_heard_into_the_future() -> None:
     each, _ = detector()
     each.heard(100 * MS)
     each.discount_pause(5_000 * MS, 200 * MS)

@@ -138,7 +138,7 @@ def test_1_become_leader_requires_its_own_promised_ballot(ballot: Ballot) -> Non
         cluster[1].node.become_leader(ballot)
 
 
-def test_1_prepare_is_ignored_once_its_ballot_has_appended() -> None:
+def test_1_prepare_is_ignored_once_its_sender_has_appended_as_leader() -> None:
     cluster, leader = led()
     before = len(cluster.messages(Promise, 2))
     cluster[2].turn(events.Received(A, Prepare(leader.node.leader_ballot, NO_BALLOT, 1)))

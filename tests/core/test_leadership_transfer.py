@@ -226,7 +226,7 @@ def test_follower_accepts_a_transfer_only_from_its_current_leader() -> None:
     assert cluster[3].campaigns
 
 
-def test_transfer_from_an_older_leader_does_not_bypass_stickiness() -> None:
+def test_transfer_by_a_former_leader_cannot_depose_the_current_leader() -> None:
     cluster = CoreCluster()
     first = cluster.elect(1).node.leader_ballot
     cluster.settle()

@@ -267,7 +267,7 @@ def test_new_voters_survive_a_power_cut_after_the_old_voters_leave() -> None:
 # --- permission to stop ---------------------------------------------------------------------------
 
 
-def test_leaving_leader_of_two_servers_is_allowed_to_stop() -> None:
+def test_leader_leaving_a_two_server_cluster_is_allowed_to_stop() -> None:
     cluster = running_cluster(1, 1, Timing())
     cluster.run(3_000)
     leave(cluster, 1)
@@ -294,7 +294,7 @@ def test_leader_without_a_vote_can_still_leave() -> None:
     assert cluster.run(10_000, lambda: may_stop(cluster, 1))
 
 
-def test_unconfirmed_repeat_does_not_revoke_a_confirmed_removal() -> None:
+def test_removal_stays_confirmed_if_requested_again_without_confirmation() -> None:
     cluster = running_cluster(3, 1, Timing())
     cluster.run(3_000)
     changes: Any = cluster[1].node.role.changes

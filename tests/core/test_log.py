@@ -83,7 +83,7 @@ def test_applied_bodies_are_evicted_except_for_voter_entries() -> None:
     assert log.body(10) is not None
 
 
-def test_bodies_respects_the_size_limit_but_returns_at_least_one() -> None:
+def test_bodies_method_respects_the_size_limit_but_returns_at_least_one() -> None:
     log = log_from(log_of([1], *[(1, 1)] * 5))
     assert log.bodies(2, 6, 0) == [log.body(2)]
     assert log.bodies(5, 4, 100) == []

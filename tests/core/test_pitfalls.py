@@ -121,7 +121,7 @@ def test_leader_without_a_quorum_steps_down() -> None:
 
 
 @pytest.mark.parametrize("behind", [False, True])
-def test_only_server_that_reaches_a_majority_becomes_leader(behind: bool) -> None:
+def test_server_becomes_leader_if_it_alone_reaches_a_majority(behind: bool) -> None:
     """All servers are connected only to a hub, which may have missed the last entries.
 
     These are the quorum-loss and constrained-election scenarios of Omni-Paxos (Ng, Haridi and
@@ -250,7 +250,7 @@ def test_ballot_rejection_from_a_non_member_is_ignored() -> None:
     assert leader.serves
 
 
-def test_transferring_leader_does_not_prepare_against_its_successor() -> None:
+def test_transferring_leader_does_not_compete_with_its_successor() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()

@@ -43,7 +43,7 @@ def test_any_two_quorums_intersect_in_every_set(sets: list[list[NodeId]]) -> Non
 
 
 @given(voter_sets, some_nodes)
-def test_can_win_if_some_quorum_has_not_rejected(
+def test_can_win_is_true_while_a_quorum_is_still_possible(
     sets: list[list[NodeId]], rejected: list[NodeId]
 ) -> None:
     left = [node for node in NODES if node not in rejected]

@@ -586,7 +586,7 @@ def test_sole_voter_promotes_learners_before_leaving() -> None:
     assert voters_of(cluster[1]) == (1, 2, 3)
 
 
-def test_sole_voter_of_two_servers_can_leave() -> None:
+def test_sole_voter_can_leave_a_two_server_cluster() -> None:
     """Two servers allow only one voter, so the learner cannot be promoted alongside the leader and
     must replace it.
     """

@@ -195,7 +195,7 @@ def test_new_leader_serves_before_preparing_above_a_higher_promise(sync_ms: int)
 
 
 @SLOW
-def test_leader_prepares_again_at_once_if_its_quorum_needs_it(sync_ms: int) -> None:
+def test_leader_prepares_a_new_ballot_at_once_if_needed_for_a_quorum(sync_ms: int) -> None:
     cluster = CoreCluster(sync_us=sync_ms * MS)
     cluster[3].crash()
     assert cluster.run(5_000 + 5 * sync_ms, lambda: cluster.leader is not None)

@@ -248,7 +248,7 @@ def test_protocol_of_a_client_is_ignored() -> None:
     assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
 
 
-def test_protocols_evicts_the_longest_silent_non_voter() -> None:
+def test_protocol_table_evicts_the_non_voter_that_was_silent_longest() -> None:
     protocols = Protocols(2)
     for server in (A, B, C):
         protocols.note(server, ReportedVersion(3, "name", at=server), voters=(A,))

@@ -72,7 +72,7 @@ def test_bully_wins_if_no_higher_id_answers() -> None:
     assert Nominate(NodeId(2)) in list(election.on_deadline(ANSWER_US))
 
 
-def test_bully_waiting_only_for_the_leader_wins_on_suspecting_it() -> None:
+def test_bully_wins_once_it_suspects_the_only_server_with_a_higher_id() -> None:
     election = bully(4)
     assert sent(receive(election, 1, ElectionCall(7), 10)) == [
         (1, Answer(7)),
@@ -211,7 +211,7 @@ def test_bully_message_sequence_matches_the_paper() -> None:
     ]
 
 
-def test_bully_repeats_an_early_win_when_it_suspects_the_leader() -> None:
+def test_bully_nominates_itself_again_once_it_suspects_the_leader() -> None:
     """A lower id may suspect the leader first, and the core ignores a nomination while it still has
     a leader.
     """

@@ -194,14 +194,14 @@ def test_token_for_a_non_member_is_acknowledged_and_dropped() -> None:
     assert election.phase is Phase.IDLE
 
 
-def test_elected_is_forwarded_and_makes_the_server_wait() -> None:
+def test_elected_message_is_forwarded_and_makes_the_server_wait() -> None:
     election = ring(3)
     ((to, elected),) = forwarded(receive(election, 2, Elected(1, 4, 1, 1), 0))
     assert (to, elected.candidate, elected.hops) == (4, 4, 2)
     assert election.phase is Phase.ELECTED
 
 
-def test_leader_responds_to_a_token_with_elected() -> None:
+def test_leader_responds_to_a_token_with_an_elected_message() -> None:
     election = ring(5)
     ((to, answer),) = forwarded(receive(election, 4, Token(1, 4, 0, 1), 0))
     assert (to, answer.candidate) == (1, 5)

@@ -215,7 +215,7 @@ def test_any_server_replies_to_an_applied_command(situation: LeadershipView) -> 
     assert harness.submitted() == []
 
 
-def test_retry_of_a_discarded_result_gets_no_reply() -> None:
+def test_retry_gets_no_reply_if_its_result_was_discarded() -> None:
     harness = HandlerHarness()
     harness.apply(
         SessionCommand(harness.session, 1, 1, b"1"), SessionCommand(harness.session, 2, 2, b"2")
@@ -258,14 +258,14 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
     assert harness.numbers() == []
 
 
-def test_command_of_agreed_protocol_is_accepted_while_a_server_is_silent() -> None:
+def test_command_of_an_enabled_protocol_is_accepted_despite_a_silent_server() -> None:
     harness = HandlerHarness()
     harness.machine.cluster_settings = ClusterSettings(2)
     harness.ask(1, body=b"new")
     assert harness.numbers() == [1]
 
 
-def test_forwarded_command_under_dropped_key_is_denied() -> None:
+def test_forwarded_command_that_uses_a_dropped_key_is_denied() -> None:
     """The follower that forwarded the command may not have applied the drop yet."""
     harness = HandlerHarness()
     harness.machine.dropped_keys = (b"gone",)
@@ -434,7 +434,7 @@ def test_only_the_log_declares_a_session_expired() -> None:
     assert harness.replies() == [harness.not_appended(7, 1, "session_expired")]
 
 
-def test_missing_command_of_unknown_session_is_accepted_after_gap() -> None:
+def test_command_that_fills_a_gap_in_a_new_session_is_accepted() -> None:
     """If the handler assumed that the number was already logged, the session would stall
     forever.
     """
@@ -463,7 +463,7 @@ def test_session_is_opened_once_per_nonce() -> None:
     assert harness.submitted() == []
 
 
-def test_deposed_leader_redirects_retry_of_session_open() -> None:
+def test_deposed_leader_redirects_a_retried_request_to_open_a_session() -> None:
     """Without a response, the client would wait until its timeout."""
     harness = HandlerHarness()
     harness.client_handler.on_open(TILL, OpenSession(8, "till", 1))

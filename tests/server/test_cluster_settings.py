@@ -75,7 +75,7 @@ def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
     assert proposer.settled_in == Ballot(3, 7)
 
 
-def test_settings_stay_open_while_a_newer_protocol_is_possible() -> None:
+def test_settings_are_not_final_while_a_newer_protocol_is_possible() -> None:
     leader, machine = Leader(protocol=3, cluster_protocol=2), Machine(ClusterSettings(2))
     proposer = SettingsProposer(leader, Limits())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN]
@@ -185,7 +185,7 @@ def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) ->
 
 
 @pytest.mark.parametrize(("protocol", "fields"), [(1, 6), (2, 6), (3, 9)])
-def test_history_has_only_the_fields_that_the_client_knows(
+def test_history_response_has_only_the_fields_that_the_client_knows(
     machine: StateMachine, protocol: int, fields: int
 ) -> None:
     """Released clients reject a response with extra fields, which would end their watches."""

@@ -98,7 +98,7 @@ def test_new_leader_does_not_serve_while_its_store_lags(cluster: VirtualCluster)
     assert follower.machine.seq == leader.machine.seq
 
 
-def test_only_caught_up_follower_with_leader_defers(
+def test_follower_defers_applying_only_if_it_is_caught_up_and_has_a_leader(
     cluster: VirtualCluster,
 ) -> None:
     behind, alone = followers(cluster)

@@ -60,7 +60,7 @@ def both_ask(one: Process, other: Process, now: int) -> None:
 
 
 @pytest.mark.parametrize("boots", [(1, 2), (2, 1)])
-def test_newer_duplicate_stops_and_older_logs_an_error(boots: tuple[int, int]) -> None:
+def test_newer_duplicate_stops_and_the_older_one_logs_an_error(boots: tuple[int, int]) -> None:
     elder, younger = Process(boots[0], since=0), Process(boots[1], since=50 * SECOND)
     both_ask(elder, younger, 60 * SECOND)
     assert younger.stops
@@ -89,14 +89,14 @@ def test_starting_process_yields_to_running_duplicate(boots: tuple[int, int]) ->
     assert not running.stops
 
 
-def test_higher_boot_stops_when_both_duplicates_are_starting() -> None:
+def test_duplicate_with_higher_boot_number_stops_if_both_are_starting() -> None:
     low, high = Process(1, since=None), Process(2, since=None)
     both_ask(low, high, SECOND)
     assert high.stops
     assert not low.stops
 
 
-def test_higher_boot_stops_when_uptimes_are_equal() -> None:
+def test_duplicate_with_higher_boot_number_stops_if_uptimes_are_equal() -> None:
     low, high = Process(1, since=0), Process(2, since=0)
     both_ask(low, high, SECOND)
     assert high.stops

@@ -179,7 +179,7 @@ def test_server_list_shows_lag_of_stopped_server() -> None:
 
 
 @pytest.mark.parametrize("serving", [False, True])
-def test_election_without_serving_does_not_reset_leaderless_timer(serving: bool) -> None:
+def test_leaderless_timer_keeps_running_if_the_new_leader_never_serves(serving: bool) -> None:
     me, other = NodeId(1), NodeId(2)
     leaderless = LeaderlessTimer(me, 100)
     assert leaderless.lasts_us(100) == 1

@@ -355,7 +355,7 @@ def ask_ahead(shop: LeaderHarness, *, linearizable: bool) -> None:
 
 
 @pytest.mark.parametrize("linearizable", [True, False])
-def test_read_permission_is_rechecked_when_answered(linearizable: bool) -> None:
+def test_read_permission_is_rechecked_before_the_response_is_sent(linearizable: bool) -> None:
     shop = LeaderHarness()
     shop.connect(THIEF, make_claims("reader", "read"))
     ask_ahead(shop, linearizable=linearizable)
@@ -411,7 +411,7 @@ def test_overlong_name_cannot_be_revoked() -> None:
     assert "the name exceeds" in shop.admin_request(BOSS, "revoke", "é" * 256).detail
 
 
-def test_client_cannot_obtain_replies_of_a_future_session() -> None:
+def test_client_cannot_obtain_replies_by_guessing_the_next_session_id() -> None:
     """The next session id is easy to guess, and a lagging follower does not know its owner."""
     shop = LeaderHarness()
     shop.client_handler.view = LeadershipView(False, False, True, FOLLOWER, None)

@@ -135,7 +135,7 @@ def test_concurrent_requests_create_one_snapshot() -> None:
     assert sender.sender.take_work(9, LATER) is None
 
 
-def test_log_after_snapshot_is_retained_while_it_is_created() -> None:
+def test_later_entries_are_retained_while_a_snapshot_is_being_created() -> None:
     """Otherwise compaction during the copy could remove entries that the receiver needs."""
     sender = SenderHarness()
     sender.pull(0)
