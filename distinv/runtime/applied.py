@@ -71,7 +71,10 @@ class AppliedFile:
 
 
 def read_mark(data_dir: Path) -> Mark | None:
-    """Return the mark, or None if the file is unreadable or missing (as in earlier releases)."""
+    """Return the last applied entry's index and hash, or None if the file is unreadable or missing.
+
+    Earlier releases do not write the file.
+    """
     with suppress(OSError, struct.error):
         for _ in range(_TRIES):
             data = (data_dir / APPLIED_FILE).read_bytes()[: _FORMAT.size]

@@ -89,7 +89,7 @@ def _move_all(data_dir: Path, folder: Path) -> None:
 
 
 def _free_name(data_dir: Path, name: str) -> Path:
-    """Return an unused archive path. A restored directory may archive the same id twice."""
+    """Return an unused archive path. After a restore, the same id may be archived a second time."""
     path, count = data_dir / name, 1
     while path.exists():
         count += 1

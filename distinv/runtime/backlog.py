@@ -33,7 +33,10 @@ class Backlog:
     """Reason why acknowledged commands may be missing even after applying these entries."""
 
     def apply_to(self, copy: Path) -> None:
-        """Apply the entries to a store copy made after reading them. Raises StorageError."""
+        """Apply the entries to a copy of the store. Raises StorageError.
+
+        The copy must have been made after the entries were read.
+        """
         if not self.entries:
             return
         with closing(StateMachine(str(copy))) as machine:

@@ -44,7 +44,7 @@ from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.files import Files
 
 _TRIES = 3
-"""Number of attempts to copy the store. A server's snapshot installs are minutes apart."""
+"""Number of attempts to copy the store. A few suffice, as snapshot installs are minutes apart."""
 _NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP)
 """Error numbers that mean that hard links are unsupported or forbidden."""
 
@@ -114,7 +114,7 @@ def _is_unchanged(store: Path, inode: int) -> bool:
 
 
 def _check_backup(database: sqlite3.Connection, store: Path) -> None:
-    """Raise StorageError if the copy could not be restored."""
+    """Raise StorageError if the copy is too damaged to be restored."""
     try:
         check_copy(database, str(store))
         problem = next(untrusted_problems(database, read_state(database), LIMITS), None)

@@ -196,7 +196,9 @@ class Cluster:
             self._raise_failure()
 
     async def ready(self) -> None:
-        """Wait until the cluster has a leader and, if it is this server, until it is serving.
+        """Wait until the cluster has a leader.
+
+        If this server is the leader, also wait until it is serving.
 
         Raises:
             StorageError: The server failed or was stopped while waiting.
@@ -432,4 +434,4 @@ def _label_of(election: str | ElectionFactory) -> str:
 
 
 Server = Cluster
-"""Another name for `Cluster`, which is one server of a cluster."""
+"""Alias of `Cluster`. A `Cluster` object represents one server, not the whole cluster."""

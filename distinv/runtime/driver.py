@@ -52,7 +52,7 @@ T = TypeVar("T")
 Renew = Callable[[ResetReason], Awaitable[Resources]]
 
 _ANSWER_US = 1_000
-"""Time spent applying entries before replies are sent, so that clients can continue."""
+"""Time limit for applying entries before replies are sent, so that clients are not held up."""
 _CLOCK_US = 10_000
 """Interval at which a busy server checks whether the wall clock has been changed."""
 _TICK_S = 1.0
@@ -392,8 +392,8 @@ class Driver:
                 if self._tasks is not None:
                     self._take_turn()
             except Exception as error:
-                # Fail immediately, because the log may await something before it propagates the
-                # error.
+                # Record the failure now, because the shared log's code may await something before
+                # it propagates the error.
                 self._fail(error)
                 raise
 
@@ -488,7 +488,7 @@ class Driver:
             self.engine.persisted(write_id, now)
 
     def _answer_and_write(self, now: int) -> None:
-        """End the engine's turn, and end it again if the disk write completes quickly."""
+        """End the engine's turn, and end a second turn if the disk write completes quickly."""
         engine, committed = self.engine, self._committed
         turn = engine.end_turn(now)
         if turn.write is None:
@@ -568,7 +568,7 @@ class Driver:
             await anyio.sleep(_TICK_S)
 
     def _publish(self, turn: Turn, view: tuple[Any, ...]) -> None:
-        """Publish the turn's log messages, leadership changes and, for observers, progress."""
+        """Publish the turn's log messages and leadership changes, and any progress events."""
         node = self.engine.node
         events: list[object] = list(turn.lines)
         if view != self._view:

@@ -40,7 +40,10 @@ class Progress:
 
 @frozen
 class Started:
-    """The server has started. Sent again with a new id if it has to rejoin as a new server."""
+    """The server has started.
+
+    This event is sent again, with a new id, if the server has to rejoin as a new server.
+    """
 
     node: int
     address: Address
@@ -48,7 +51,7 @@ class Started:
 
 @frozen
 class Stopped:
-    """The server has stopped. This is the last event after `Started`."""
+    """The server has stopped. This is always the last event of a server that sent `Started`."""
 
     failure: Exception | None
 

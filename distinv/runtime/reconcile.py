@@ -28,9 +28,9 @@ def reconcile(
 ) -> tuple[Recovered, BaseRecord | None]:
     """Return the state to start from, and a base record to write to the journal first, if any.
 
-    `installed` is the head of the snapshot whose installation was last started. The voter set is
-    added to a store from an earlier version. If the store and the journal conflict, this raises
-    StorageError with `where` as the location.
+    `installed` is the head of the snapshot whose installation was last started. If the store comes
+    from an earlier version and lacks the voter set, the set is added. If the store and the journal
+    conflict, this raises StorageError with a message that starts with `where`.
     """
     position = machine.position
     base = recovered.base.position.index if recovered.base is not None else 0

@@ -46,7 +46,7 @@ _WHOLE = "whole"
 """Name of the new directory inside the recovery folder, once it is complete and durable."""
 _JOURNAL = "journal"
 _NEEDED = (STORE_FILE, f"{STORE_FILE}-wal", HEAD_FILE)
-"""Files needed in addition to the journal. The rest are archives or outgoing snapshots."""
+"""Files that recovery needs besides the journal. It skips archives and outgoing snapshots."""
 
 
 class _Stage(Enum):
@@ -215,7 +215,7 @@ def _prepare(data_dir: Path, folder: Path) -> None:
     """Build the complete new data directory in `folder`, and sync it."""
     _log_of(data_dir)
     if folder.exists():
-        # This is left from an interrupted attempt, and the old directory is still in place.
+        # The folder is left over from an interrupted attempt. The old directory is still in place.
         shutil.rmtree(folder)
     folder.mkdir(0o700)
     copy, made = folder / "copy", folder / "made"
@@ -232,7 +232,7 @@ def _prepare(data_dir: Path, folder: Path) -> None:
         give(folder, like=data_dir)
     except StorageError as error:
         shutil.rmtree(folder, ignore_errors=True)
-        # The user does not know about the copy.
+        # Name the original directory in the message, because the user does not know about the copy.
         message = str(error).replace(str(copy), str(data_dir))
         raise type(error)(message) from error.__cause__
     except Exception:

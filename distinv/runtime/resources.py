@@ -63,7 +63,7 @@ class Plan:
 
 
 class KeepsStore:
-    """Mixin that keeps the store for an in-memory storage that outlives its server.
+    """Mixin that lets an in-memory storage keep the store after its server has stopped.
 
     A compacted journal cannot be recovered without the store.
     """
@@ -92,7 +92,7 @@ class Resources:
     """Whether the storage is in memory and never blocks."""
     recovered: Recovered
     machine: StateMachine
-    """The machine as opened. The engine may since have replaced it with a snapshot."""
+    """The state machine as first opened. The engine may later replace it with a snapshot."""
     snapshots: Snapshots
     remembered: tuple[Dissolved, ...]
     """The dissolved clusters that this server belonged to."""
@@ -176,7 +176,11 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
 
 
 def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -> AppliedFile:
-    """Open the `applied` file, keeping a killed run's mark if the journal has that entry."""
+    """Open the `applied` file.
+
+    If a killed server recorded an entry there that is ahead of the store, keep that record as long
+    as the journal contains the entry.
+    """
     mark, position = read_mark(data_dir), machine.position
     if mark is None or mark.index <= position.index or hash_at(recovered, mark.index) != mark.hash:
         mark = Mark(position.index, position.hash)

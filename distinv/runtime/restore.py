@@ -52,7 +52,10 @@ class BackupInfo:
 
 
 def resolved(data_dir: Path) -> Path:
-    """Resolve `data_dir` to an absolute path with a name, from which sibling names are derived."""
+    """Resolve `data_dir` to an absolute path.
+
+    The path must have a final component, because sibling directories are named after it.
+    """
     try:
         data_dir = data_dir.resolve()
     except RuntimeError:
@@ -113,7 +116,7 @@ def _disk_full_error(where: object, reason: str) -> StorageError:
 
 @contextmanager
 def reporting_os_errors(data_dir: Path) -> Iterator[None]:
-    """Convert OS errors into one-line messages worded for a command rather than for a server."""
+    """Convert OS errors into one-line messages that suit a CLI command rather than a server."""
     try:
         yield
     except OSError as error:

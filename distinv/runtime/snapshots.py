@@ -64,7 +64,10 @@ class Snapshots(SnapshotSink, Protocol):
         ...
 
     def installed(self) -> SnapshotHead | None:
-        """Return the head of the snapshot last installed or about to be, until another begins."""
+        """Return the head of the snapshot that was last installed or is about to be installed.
+
+        The head is kept until the next snapshot transfer begins.
+        """
         ...
 
     def discard(self) -> None:

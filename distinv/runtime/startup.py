@@ -56,8 +56,8 @@ class Opened:
 async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
     """Open a server and register its cleanup on `stack`. The caller must run the driver.
 
-    Raises ConfigError, PluginError or StorageError. The latter includes IdentityInUse, if another
-    process is running with the id stored in the directory.
+    Raises ConfigError, PluginError or StorageError. If another process is running with the id
+    stored in the directory, the error is IdentityInUse, a subclass of StorageError.
     """
     binding = await choose_binding(
         plan.config.network,
@@ -211,7 +211,7 @@ def _make_identity_check(
     transport: Transport,
     discovery: Discovery,
 ) -> IdentityCheck:
-    """Create the identity check for an id found on disk, which may have been copied."""
+    """Create the identity check for a stored server id, in case the data directory is a copy."""
     temporary_id, temporary_boot = random_id(), random_id()
     return IdentityCheck(
         node=node,

@@ -151,7 +151,7 @@ def _as_failure(error: Exception) -> StorageError:
 _FAST_COMMIT_S = 0.003
 """Maximum time to block for a commit. An SSD needs far less, but the CPU may be busy."""
 _NONBLOCKING_WRITES = 10
-"""Number of writes that the loop does not block for after a slow commit."""
+"""After a slow commit, the loop submits this many writes without blocking on them."""
 
 
 class CommitSignal:
@@ -159,7 +159,7 @@ class CommitSignal:
 
     def __init__(self) -> None:
         self.outcomes: deque[int | StorageError] = deque()
-        """Write ids of finished commits, and errors, in order. Shared by both threads."""
+        """The write id or the error of each finished commit, in order. Shared by both threads."""
         self._near, self._far = socket.socketpair()
         self._near.setblocking(False)
         self._far.setblocking(False)
@@ -179,7 +179,7 @@ class CommitSignal:
             pass  # The loop is already being woken, or has ended.
 
     def expect(self) -> None:
-        """Prepare to wait for a commit. Call this before submitting the write, and `wait` after."""
+        """Prepare to wait for a commit. Call this, then submit the write, then call `wait`."""
         while not self._signals.empty():
             # Discard the signal of a commit that finished after the wait timed out.
             self._signals.get()

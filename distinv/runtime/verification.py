@@ -97,7 +97,7 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
         check_copy(database, str(store))
         state = read_state(database)
         (rows,) = database.execute("SELECT count(*) FROM ledger").fetchone()
-        # A new server writes even the default location only with its first flush.
+        # Until its first flush, a new server's store is empty and lacks even the default location.
         blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
         for problem in () if blank else untrusted_problems(database, state, LIMITS):
             found.append(problem)  # Append one at a time, because a later row may be unreadable.

@@ -95,7 +95,7 @@ def test_invalid_location_is_rejected(name: Any) -> None:
             build()
 
 
-def test_transfer_needs_two_locations_and_lines_without_one() -> None:
+def test_transfer_rejects_equal_locations_and_per_line_locations() -> None:
     with pytest.raises(InvalidLocation):
         calls.transfer({"A": 1}, "main", "main")
     with pytest.raises(InvalidLocation):

@@ -232,7 +232,7 @@ def test_payload_hash_is_stable_across_releases(call: calls.Call[Any], stored: s
     assert hash_of(call).hex() == stored
 
 
-def test_payload_hash_covers_all_other_fields() -> None:
+def test_payload_hash_differs_for_different_commands() -> None:
     different = [
         calls.ship({"A": 1}),
         calls.ship({"A": 2}),

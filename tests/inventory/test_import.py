@@ -306,7 +306,7 @@ def test_order_exceeding_the_command_size_is_skipped(shop: CheckedStore, write: 
     )
 
 
-def test_import_changes_units_with_many_locations(write: Write) -> None:
+def test_import_can_change_units_in_a_store_with_many_locations(write: Write) -> None:
     """A unit change checks every location for stock, so a full batch must be split."""
     with InventoryStore() as store:
         store.execute([put_location(f"bin {number}") for number in range(1_000)])

@@ -84,7 +84,7 @@ def test_import_reads_an_awkward_file_within_the_limits(tmp_path: Path, data: st
     assert [each.after for each in imported(tmp_path, data).largest_changes] == [5]
 
 
-def test_import_does_not_multiply_an_inherited_reference(tmp_path: Path) -> None:
+def test_import_does_not_copy_a_huge_reference_into_every_rejected_line(tmp_path: Path) -> None:
     data = f"reference,sku,quantity\n{'x' * LONG},MUG,1\n" + ",MUG,1\n" * 100
     assert imported(tmp_path, data, "orders").refused == 101
     assert (tmp_path / "refused").stat().st_size < 4 * LONG
@@ -118,7 +118,7 @@ def test_import_rejects_a_zip_bomb(tmp_path: Path) -> None:
         imported(tmp_path, edited(xlsx(TABLE), b"MUG", b"M" * 9_000_000))
 
 
-def test_import_rejects_a_multiplied_shared_string(tmp_path: Path) -> None:
+def test_import_rejects_a_huge_shared_string_used_in_many_cells(tmp_path: Path) -> None:
     cells = b'<c t="s"><v>2</v></c>' * 1_000
     parts = xlsx({**TABLE, (1, 0): "x" * 1_000_000})
     with pytest.raises(InvalidRequest, match=r"sheet 'Stock'.*far larger"):
@@ -159,7 +159,7 @@ def test_import_reads_a_workbook_in_an_embedded_interpreter(
 # --- the event loop ---------------------------------------------------------------------------
 
 
-def test_import_parses_only_in_run_blocking(
+def test_import_does_all_parsing_in_the_worker_thread(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The asynchronous client runs the same code and executes `run_blocking` in a worker thread."""

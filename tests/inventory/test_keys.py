@@ -60,7 +60,7 @@ def test_rejected_command_can_be_retried_with_its_key(shop: CheckedStore) -> Non
     assert shop.ship({"C": 1}, idempotency_key="k").replayed
 
 
-def test_key_replays_an_execute_of_mixed_operations(shop: CheckedStore) -> None:
+def test_execute_with_mixed_operations_is_replayed_for_the_same_key(shop: CheckedStore) -> None:
     ops = [
         calls.put_item("D"),
         calls.receive({"D": 4}),
@@ -159,7 +159,7 @@ def test_key_is_recognized_in_another_session_after_a_flush() -> None:
     assert other.seq == log.machine.seq == 3
 
 
-def test_replay_of_a_key_from_before_the_clock_is_deterministic() -> None:
+def test_replay_is_deterministic_for_a_key_used_before_the_clock_started() -> None:
     """Starting the log's clock changes the time of a key, but not of its ledger row.
 
     The session must store the same time whether or not a client is waiting for the result.

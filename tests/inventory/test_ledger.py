@@ -69,7 +69,7 @@ def filled(limits: Limits | None = None) -> InventoryStore:
     ],
 )
 @pytest.mark.parametrize("since", [None, 20])
-def test_ledger_filters_match_filtering_the_whole_ledger(
+def test_filtered_ledger_query_returns_exactly_the_matching_entries(
     filters: dict[str, str], newest_first: bool, since: int | None
 ) -> None:
     with filled() as store:
@@ -98,7 +98,7 @@ def test_ledger_page_respects_its_limit_and_has_a_cursor() -> None:
         assert store.ledger(limit=len(whole)).next is None
 
 
-def test_ledger_after_a_seq_skips_all_its_lines() -> None:
+def test_ledger_after_option_skips_every_line_of_the_given_seq() -> None:
     with filled() as store:
         assert [entry.seq for entry in store.ledger(after=3, limit=1)] == [4]
         assert {entry.seq for entry in store.ledger(after=4, newest_first=True)} == {3}

@@ -118,7 +118,7 @@ def test_item_page_size_is_limited_in_bytes() -> None:
         assert first.next == first.items[-1].sku
 
 
-def test_list_levels_after_a_sku_skips_all_its_levels() -> None:
+def test_list_levels_after_option_skips_every_level_of_the_given_sku() -> None:
     with filled() as store:
         assert store.list_levels(after="A", limit=1).items[0].sku == "A1"
 

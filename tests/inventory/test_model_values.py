@@ -57,7 +57,7 @@ def test_unit_conversion_round_trips(quantity: int, scale: int) -> None:
     assert item.to_units(item.from_units(quantity)) == quantity
 
 
-def test_level_derives_available() -> None:
+def test_level_computes_its_available_quantity() -> None:
     level = Level("A", "main", 94, 4, 10)
     assert level.available == 80
     assert "available=80" in repr(level)

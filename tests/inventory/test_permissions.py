@@ -149,7 +149,7 @@ def test_reversing_a_rejected_command_passes_the_location_check() -> None:
 # --- revoked names ----------------------------------------------------------------------------
 
 
-def test_revocation_closes_the_sessions_of_the_name() -> None:
+def test_revocation_closes_the_sessions_of_the_revoked_credential() -> None:
     log = Log()
     till, other = log.open(1, "till-7"), log.open(2, "till-8")
     log.append(ClusterSettings(2))

@@ -51,7 +51,7 @@ def test_only_sellable_none_needs_protocol_3() -> None:
     assert needed == [1, 1, 3]
 
 
-def test_put_location_warns_when_the_default_reopens_a_location(shop: CheckedStore) -> None:
+def test_put_location_warns_if_it_implicitly_makes_a_location_sellable(shop: CheckedStore) -> None:
     with pytest.warns(
         LocationReopenedWarning, match="existing location 'quarantine' sellable"
     ) as caught:
@@ -65,7 +65,7 @@ def test_put_location_warns_when_the_default_reopens_a_location(shop: CheckedSto
 
 
 @pytest.mark.filterwarnings("error")
-def test_put_location_does_not_warn_otherwise(shop: CheckedStore) -> None:
+def test_put_location_does_not_warn_without_an_implicit_change(shop: CheckedStore) -> None:
     assert shop.put_location("new").sellable
     assert shop.put_location("back").sellable
     assert shop.put_location("quarantine", sellable=True).sellable

@@ -79,7 +79,7 @@ def test_apply_count_after_a_release_keeps_its_own_metadata(shop: CheckedStore) 
     assert (change.kind, change.reason, change.reference) == ("apply_count", "count", "May")
 
 
-def test_list_reservations_finds_all_for_a_heavily_used_reference() -> None:
+def test_list_reservations_is_complete_for_a_heavily_used_reference() -> None:
     """Paging must continue when more commands use the reference than one page can scan."""
     with CheckedStore(limits=Limits(page_scan_rows=5)) as store:
         store.put_item("A")

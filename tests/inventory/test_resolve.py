@@ -107,7 +107,7 @@ def test_store_resolves_the_last_command_of_an_earlier_session(tmp_path: Path) -
             store.resolve(session_key(77, 1))
 
 
-def test_store_opens_a_new_session_after_resolving_its_next_number() -> None:
+def test_resolving_the_next_session_key_makes_the_store_open_a_new_session() -> None:
     with InventoryStore() as store:
         store.put_item("A")
         first = store.receive({"A": 1}).idempotency_key or ""

@@ -90,7 +90,7 @@ def test_one_entry_holds_commands_of_many_sessions(log: Log) -> None:
     assert on_hand(log) == 2
 
 
-def test_cancel_consumes_its_number_but_no_seq(log: Log, session: int) -> None:
+def test_cancel_consumes_a_command_number_but_no_seq(log: Log, session: int) -> None:
     log.now_us += 9
     assert outcome(log.send(session, 2, b"")) == Cancelled(log.now_us)
     late = log.send(session, 2, RECEIVE)

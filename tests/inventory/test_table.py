@@ -115,7 +115,7 @@ def test_rows_between_two_inch_marks_are_not_merged(tmp_path: Path) -> None:
     assert "in lines 2 and 4" in problems(rows)[3]
 
 
-def test_text_without_heading_is_noted_but_row_numbers_are_not(tmp_path: Path) -> None:
+def test_column_without_heading_is_reported_unless_it_holds_row_numbers(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text(",sku,quantity,\n0,A,1,\n1,B,2,van\n")
     table = open_table(path, WANTED, "", ReadingOptions(), ())
@@ -153,7 +153,7 @@ def test_unreadable_file_raises_a_specific_error(
         read(tmp_path / "t.csv", data)
 
 
-def test_known_export_of_the_wrong_kind_suggests_the_right_kind(tmp_path: Path) -> None:
+def test_wrong_import_kind_for_a_known_format_suggests_the_right_kind(tmp_path: Path) -> None:
     headings = "Handle,Option1 Name,SKU,Location,On hand (current)\n"
     with pytest.raises(InvalidRequest, match="import it with kind='set'"):
         read(tmp_path / "t.csv", headings)

@@ -92,7 +92,7 @@ def test_rejected_command_raises_no_signal(shop: CheckedStore) -> None:
     assert len(signals(shop, start)) == 1
 
 
-def test_threshold_is_removed_by_none_or_with_its_item(shop: CheckedStore) -> None:
+def test_threshold_is_removed_by_passing_none_or_deleting_the_item(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=20).seq
     shop.set_thresholds("A", reorder_point=None)
     shop.ship({"A": 10})
@@ -142,7 +142,7 @@ def low_stock(machine: StateMachine) -> int:
 
 
 @pytest.mark.parametrize("agreed", ["before", "after"])
-def test_all_items_made_low_by_closing_a_location_are_listed(agreed: str) -> None:
+def test_low_stock_list_is_complete_after_a_location_becomes_unsellable(agreed: str) -> None:
     """Protocol 1 signals only the first 1,000 items, and protocol 2 signals all of them.
 
     Until every server is upgraded, the ledger must match that of the earlier releases.

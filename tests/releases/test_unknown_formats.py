@@ -164,7 +164,7 @@ def test_rejection_from_a_later_release_is_raised_without_detail() -> None:
     assert raised.value.seq == 5
 
 
-def test_new_states_appear_as_open_without_reserved_lines() -> None:
+def test_unknown_states_are_shown_as_open_with_no_reserved_lines() -> None:
     outcome = encode(Accepted(1, 1, reservations=(reservation(NEW),)))
     (row,) = decode_recorded(outcome_for_protocol_2(outcome)).reservations
     found = calls.commit(1).value(outcome)

@@ -65,7 +65,7 @@ async def test_advertised_port_defaults_to_the_bound_one(shop: MemoryCluster) ->
         assert listed(first) == [("192.0.2.1", 4800)]
 
 
-async def test_advertised_server_does_not_fall_back_to_a_free_port(
+async def test_server_with_advertised_address_does_not_fall_back_to_a_free_port(
     shop: MemoryCluster,
 ) -> None:
     async with shop.server(0):

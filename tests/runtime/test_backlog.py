@@ -91,7 +91,7 @@ async def test_backup_omits_uncommitted_command(
 
 
 @pytest.mark.parametrize("kind", ["sole voter", "shared log"])
-async def test_backup_without_mark_uses_journal_if_no_quorum_is_needed(
+async def test_backup_without_applied_file_uses_journal_if_no_quorum_is_needed(
     kind: str, tmp_path: Path
 ) -> None:
     """Earlier releases write no mark, and a power failure may lose it."""
@@ -103,7 +103,9 @@ async def test_backup_without_mark_uses_journal_if_no_quorum_is_needed(
     assert (saved.seq, saved.warning) == (SEQ, "")
 
 
-async def test_backup_without_mark_warns_with_three_voters(tmp_path: Path) -> None:
+async def test_backup_warns_if_applied_file_is_damaged_in_a_three_voter_cluster(
+    tmp_path: Path,
+) -> None:
     async with selling(tmp_path, 3) as (servers, till):
         servers[0]._engine.machine.flush()
         await till.ship({"a": 1})
@@ -152,7 +154,7 @@ async def test_verify_finds_that_the_log_lost_an_unflushed_record(tmp_path: Path
     assert "has lost record" in await compare_with_log(store, service.open)
 
 
-async def test_restart_without_a_leader_keeps_the_mark(tmp_path: Path) -> None:
+async def test_restart_without_a_leader_preserves_the_applied_file(tmp_path: Path) -> None:
     async with selling(tmp_path, 3) as (servers, _):
         directory = killed(tmp_path, servers[0])
     async with MemoryCluster(directory.parent).server(0) as alone:

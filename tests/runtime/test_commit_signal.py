@@ -51,7 +51,7 @@ async def test_slow_commit_switches_to_socket_wakeups(
     assert committed.wait(), "a finished commit is still reported"
 
 
-async def test_commit_after_forget_wakes_the_loop(committed: CommitSignal) -> None:
+async def test_commit_wakes_the_loop_after_the_wait_is_abandoned(committed: CommitSignal) -> None:
     committed.expect()
     committed.forget()
     committed.put(1)

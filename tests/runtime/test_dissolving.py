@@ -235,7 +235,7 @@ async def test_ready_and_serve_keep_working_across_a_dissolution(
         group.cancel_scope.cancel()
 
 
-async def test_read_only_client_follows_to_the_surviving_cluster(tmp_path: Path) -> None:
+async def test_read_only_client_moves_to_the_surviving_cluster(tmp_path: Path) -> None:
     """Reads leave no client data, so the cluster dissolves, and the client detects that."""
     split = SplitNetwork(tmp_path)
     async with two_clusters(split) as (north, south):
@@ -272,7 +272,7 @@ async def test_write_during_dissolution_goes_to_the_surviving_cluster(tmp_path: 
             assert await looking.available("MUG") == 5
 
 
-async def test_testing_memory_cluster_can_dissolve() -> None:
+async def test_memory_cluster_supports_dissolution() -> None:
     network = CutNetwork()
     network.cut(*[(f"127.0.0.{number}", PORT) for number in (4, 5, 6)])
     split = MemoryCluster(6, network=network, expect=3, config=brisk())

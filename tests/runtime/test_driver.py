@@ -326,7 +326,7 @@ async def test_slow_disk_does_not_block_the_loop() -> None:
         await bench.until("persisted", 5)
 
 
-async def test_commit_finishing_in_a_turn_without_a_write_is_noticed() -> None:
+async def test_finished_commit_is_noticed_in_a_turn_that_writes_nothing() -> None:
     """The completion of an earlier write must not go unnoticed until the next datagram arrives."""
     async with Bench() as bench:
         await bench.until("received", b"beacon")

@@ -55,7 +55,7 @@ async def work_until(inventory: InventoryClient, condition: Callable[[], bool]) 
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
-async def test_leader_detects_which_followers_receive_the_group(tmp_path: Path) -> None:
+async def test_leader_detects_which_followers_receive_multicast(tmp_path: Path) -> None:
     """This uses real sockets and encryption. A single remaining follower is served by its link."""
     config = config_of_its_own()
     settings = {"config": config, "key": new_key(), "expect": 3, "multicast": "group"}

@@ -139,7 +139,7 @@ class TestSharedLog:
                 assert await fresh.available("MUG") == 100
 
     @pytest.mark.parametrize("restored", [True, False])
-    async def test_mark_is_checked_against_the_ledger_after_compaction(self, restored):
+    async def test_client_history_is_checked_against_the_ledger_after_compaction(self, restored):
         async with shop(log_keep_entries=3) as (site, service), site.client() as till:
             backup = copy_of(service)
             await till.ship({"MUG": 1})
@@ -153,7 +153,7 @@ class TestSharedLog:
             else:
                 assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
 
-    async def test_reissued_session_of_protocol_2_is_rejected(self, monkeypatch):
+    async def test_reissued_session_id_is_rejected_under_protocol_2(self, monkeypatch):
         """Protocol 2 servers send no marks, and a session's id is its position in the log."""
         monkeypatch.setattr(Histories, "marked", lambda self, messages: messages)
         monkeypatch.setattr(Histories, "mark", lambda self: b"")
@@ -175,7 +175,7 @@ class TestSharedLog:
                 booked = await fresh.ledger(sku="MUG", since=4)
                 assert [entry.actor for entry in booked] == ["till"] * confirmed
 
-    async def test_client_that_saw_nothing_lost_continues(self):
+    async def test_client_continues_if_nothing_it_saw_was_lost(self):
         async with shop() as (site, service), site.client() as till:
             await till.ship({"MUG": 1})
             await go_back(site, copy_of(service))
@@ -261,7 +261,7 @@ class TestSharedLog:
             async with site.client(LIVE) as till:
                 assert await till.available("MUG") == 100
 
-    async def test_outage_near_same_named_cluster_is_not_a_history_mismatch(self):
+    async def test_outage_is_not_a_history_mismatch_if_another_cluster_has_same_name(self):
         async with shop() as (site, _), site.client() as client:
             await client.ship({"MUG": 1})
             await site.start(COPY, copy_of())
@@ -379,7 +379,7 @@ def test_second_restore_skips_numbers_issued_by_the_first(second_backup):
     assert second.count > first.count + 50
 
 
-def test_skips_do_not_count_as_commands():
+def test_skipped_seqs_do_not_count_as_commands():
     skips = with_skip(with_skip((), 50, 0, 0, 0), 50, 0, 0, 0)
     skips = with_skip(skips, skips[0].seq + 10, 0, 0, 0)
     newest = skips[1].seq + 5
@@ -408,7 +408,7 @@ def test_watch_token_fails_after_store_file_is_rolled_back(tmp_path):
             next(store.watch(after=token))
 
 
-def test_token_inside_a_lost_row_fails_although_no_row_follows(tmp_path):
+def test_watch_token_in_a_lost_ledger_row_fails_even_without_later_rows(tmp_path):
     path = tmp_path / "shop.db"
     with InventoryStore(path) as store:
         store.put_item("MUG")
@@ -426,7 +426,7 @@ def test_token_inside_a_lost_row_fails_although_no_row_follows(tmp_path):
             next(store.watch(after=token))
 
 
-def test_token_of_a_lost_expiry_fails_although_its_seq_exists(tmp_path):
+def test_watch_token_of_a_lost_expiry_fails_although_its_seq_exists(tmp_path):
     path, now_us = tmp_path / "shop.db", 1_800_000_000_000_000
     with InventoryStore(path, clock=lambda: now_us) as store:
         store.put_item("MUG")

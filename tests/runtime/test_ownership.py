@@ -72,7 +72,7 @@ def test_restore_gives_the_files_to_the_owner_of_the_parent(state: Path, target:
     assert owners(state) == {(SERVICE, SERVICE)}
 
 
-def test_restore_into_a_shared_directory_stays_with_root(state: Path) -> None:
+def test_files_restored_into_a_shared_directory_stay_owned_by_root(state: Path) -> None:
     state.chmod(0o1777)
     restore(state.parent / "backup", state / "node", cluster_name="shop")
     assert owners(state) == {(0, 0)}
@@ -108,7 +108,9 @@ async def test_server_started_as_root_leaves_no_root_owned_files(state: Path, no
 
 
 @pytest.mark.parametrize("reader", [0, OTHER])
-def test_readers_leave_no_side_files_of_their_own(state: Path, node: Path, reader: int) -> None:
+def test_reading_a_store_leaves_no_files_owned_by_the_reader(
+    state: Path, node: Path, reader: int
+) -> None:
     """SQLite creates a store's missing -shm file if it has permission."""
     with InventoryStore(state.parent / "backup") as store:
         store.put_item("CUP")
@@ -128,7 +130,7 @@ def test_backup_as_root_creates_no_root_owned_files(state: Path, node: Path) -> 
     assert owners(state) == {(SERVICE, SERVICE)}
 
 
-def test_unrelated_files_and_link_targets_stay_with_root(state: Path, node: Path) -> None:
+def test_unrelated_files_and_link_targets_stay_owned_by_root(state: Path, node: Path) -> None:
     outside = state.parent / "outside"
     outside.mkdir()
     kept = [node / "shop.key", outside / "linked", outside / "pointed-at", outside]

@@ -124,7 +124,7 @@ async def test_locked_directory_error_names_the_holder(tmp_path: Path) -> None:
 
 
 @about_files
-async def test_directory_of_another_cluster_error_names_both_clusters(tmp_path: Path) -> None:
+async def test_error_for_another_clusters_directory_names_both_clusters(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         pass

@@ -68,15 +68,19 @@ class Execution:
         self.time_us = time_us
         """Current log time. The caller updates it before applying an entry."""
         self.protocol = protocol
-        """Protocol version in force. Version 2 stores rejections as codes; for 3, see `units`."""
+        """Protocol version in force.
+
+        Version 2 stores rejections as codes, and version 3 adds the rules in `units`.
+        """
         self._transaction: Transaction | None = None
         """Transaction of the last accepted command, or None if that command was a replay."""
 
     def expire(self) -> None:
         """Expire due reservations in order of (deadline, id), under the seq of the last command.
 
-        After an outage, every reservation may be due at once. Those beyond the limit expire with
-        later entries, and `holds` treats them as expired in the meantime.
+        After an outage, every reservation may be due at once. One entry expires only a limited
+        number of them. The rest expire with later entries, and `holds` treats them as expired in
+        the meantime.
         """
         if self._next_due() is None:
             return

@@ -119,7 +119,7 @@ def _find(transaction: Transaction, number: int) -> ReservationRow:
 def _open(transaction: Transaction, number: int) -> ReservationRow:
     """Return a held or committed reservation, or reject the command."""
     row = _find(transaction, number)
-    # An overdue reservation can still be held if too many were due at once.
+    # An overdue reservation can still be in the held state if too many were due to expire at once.
     due = row.state == State.HELD and row.deadline_us <= transaction.time_us
     if row.state == State.EXPIRED or due:
         raise OperationRejected(

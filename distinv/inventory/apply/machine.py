@@ -129,7 +129,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _ENVELOPE_BYTES = 1_000
 """Generous allowance for the parts of a message other than the query result."""
 _DROPPED_KEYS_MAX = 1_000
-"""Enough for a weekly key rotation over nineteen years."""
+"""Maximum number of dropped keys to remember, enough for nineteen years of weekly rotations."""
 _DIGEST_QUERY = encode_query(DigestQuery())
 
 
@@ -167,7 +167,7 @@ class StateMachine:
         """The last computed digest, which stays valid until the next command."""
         self._file = None if path == MEMORY else StoreFile(path)
         self._durable_file = self._file if durable else None
-        """The file of a durable store, whose path each flush checks; otherwise None."""
+        """The store's file if the store is durable, otherwise None. Each flush checks its path."""
         try:
             self._database = open_database(path, durable=durable)
             if self._file is not None:
@@ -187,10 +187,11 @@ class StateMachine:
         if state.protocol > 1:
             limits = with_shared_limits(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
-        """The limits in force. Once the log has `ClusterSettings`, they set the shared limits.
+        """The limits in force. The log's `ClusterSettings`, if any, determine the shared limits.
 
-        Default limits are the very `LIMITS` object used to validate incoming commands, so that a
-        lookup in the decode cache does not have to compare sixty numbers.
+        If the limits have their default values, this is the same `LIMITS` object that is used to
+        validate incoming commands. A lookup in the decode cache then does not have to compare sixty
+        fields.
         """
         self.position = state.position
         self._voters = (state.voters_index, state.voters_ballot, state.voters)
@@ -361,16 +362,16 @@ class StateMachine:
 
     @property
     def voters(self) -> tuple[int, Ballot, VoterSet] | None:
-        """The voter set in force at `position`, preceded by the index and ballot of its entry.
+        """The index and ballot of the voter set entry in force at `position`, and the set itself.
 
-        This is None if no voters were set, or if the file predates the storage of voters (see
-        `learn_voters`).
+        This is None if no voters were set, or if the file was written before stores recorded their
+        voters (see `learn_voters`).
         """
         index, ballot, voters = self._voters
         return None if voters is None else (index, ballot, voters)
 
     def learn_voters(self, index: int, ballot: Ballot, voters: VoterSet) -> None:
-        """Record the voter set in a store that predates the storage of voters.
+        """Record the voter set in a store that was written before stores recorded their voters.
 
         The caller finds the set in the log. `index` must not be greater than the current position.
         """
@@ -467,7 +468,10 @@ class StateMachine:
     # --- sessions -----------------------------------------------------------------------------
 
     def last_number(self, session: int) -> int | None:
-        """Return the last decided number of an open or closed session, or None if unknown."""
+        """Return a session's last decided command number, or None if the session is unknown.
+
+        The session may be open or closed.
+        """
         state = self._sessions.get(session)
         return None if state is None else state.last
 
@@ -600,9 +604,9 @@ class StateMachine:
     def state_digest(self) -> str:
         """Return the 32 hex digits that servers compare at the same log position.
 
-        The digest covers the catalog, levels, sessions, keys and the position. It omits the
-        voters: nothing is computed from them, the position's hash already covers them, and a file
-        or server that predates their storage still has the same stock.
+        The digest covers the catalog, levels, sessions, keys and the position. It omits the voters,
+        because nothing is computed from them, the position's hash already covers them, and an older
+        file or server that does not record them still has the same stock.
         """
         with self._guard():
             if self._changed or not self.position.index:
@@ -622,7 +626,10 @@ class StateMachine:
         return *position, self.ledger_checksum(*position) or 0
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:
-        """Return the checksum of the last ledger row up to a position, or None beyond the end."""
+        """Return the checksum of the last ledger row at or before a position.
+
+        Return None if the position is beyond the end of the ledger.
+        """
         ledger = self._tables.ledger
         if (seq, number) > ledger.end(self.seq):
             return None

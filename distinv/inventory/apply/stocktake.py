@@ -1,8 +1,8 @@
 """Stocktake operations.
 
-Each counted quantity is compared with the stock on hand when it was recorded, and only the
-difference is applied. Sales, receipts and transfers between counting and applying are therefore
-preserved, and the shop can stay open during a stocktake.
+Each counted quantity is compared with the stock that was on hand when the quantity was recorded,
+and only the difference is applied. Sales, receipts and transfers between counting and applying are
+therefore preserved, and the shop can stay open during a stocktake.
 """
 
 from __future__ import annotations

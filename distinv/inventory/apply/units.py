@@ -26,7 +26,7 @@ _SCALES = 256
 def converted_reorder_point(
     transaction: Transaction, item: ItemCell, change: PutItem
 ) -> int | None:
-    """Return the reorder point after a change of unit or scale, or None if not converted.
+    """Return the reorder point converted to the new scale, or None if no conversion applies.
 
     Rounding down preserves the meaning: an integer is at most 20.5 exactly when it is at most 20.
     """
@@ -39,7 +39,7 @@ def converted_reorder_point(
 
 
 def retire_unit(transaction: Transaction, item: ItemCell) -> None:
-    """Record that this command ends the item's unit and scale, by changing or deleting them."""
+    """Record that this command changes the item's unit or scale, or deletes the item."""
     if transaction.protocol >= UNITS_SINCE:
         ledger = transaction.tables.ledger
         transaction.add_undo(ledger.drop_former_unit, item.sku)
@@ -47,7 +47,7 @@ def retire_unit(transaction: Transaction, item: ItemCell) -> None:
 
 
 def check_reversible(transaction: Transaction, record: Record, items: Iterable[ItemCell]) -> None:
-    """Reject a reversal if any item has had a different unit or scale since it was moved."""
+    """Reject a reversal if an item's unit or scale has changed since the original movement."""
     moved: set[str] = set()
     put_after_moving: set[str] = set()
     for effect in record.effects:

@@ -240,7 +240,10 @@ def _reference_problems(database: sqlite3.Connection) -> Iterator[str]:
 
 
 def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:
-    """Check the index of former units, which has no gaps after protocol 3 adds its first row."""
+    """Check the index of former units.
+
+    The index starts with protocol 3, and must be complete from its first row onward.
+    """
     rows = "SELECT reference, seq FROM ledger_references WHERE typeof(reference) = 'blob'"
     found = set(database.execute(rows))
     first = min([seq for _, seq in found], default=COUNT_MAX)

@@ -24,10 +24,11 @@ if sys.platform != "win32":
     import fcntl
 
 _ROUNDS = 4
-"""Maximum checkpoint passes.
+"""Maximum number of passes in one checkpoint.
 
-SQLite resets the log only if it is fully copied when a transaction begins. Under load, new commits
-arrive during the first pass, but hardly any arrive during the second or third.
+SQLite resets the write-ahead log only if the whole log has been copied by the time a transaction
+begins. Under load, new commits arrive during the first pass, but hardly any arrive during the
+second or third.
 """
 _CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 _INSTALL = "-install"
@@ -63,7 +64,7 @@ class FileLock:
 
 
 class StoreFile:
-    """The locked file of a store, from before the store is opened until its last use.
+    """A store's file, which is locked before the store opens and stays locked while in use.
 
     Worker threads use their own connections, inside `in_use`. The lock is released once the store
     is closed and the last thread has finished. Until then, the file cannot be replaced.

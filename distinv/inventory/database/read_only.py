@@ -55,7 +55,7 @@ def read_store(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
 
 
 def _file_identity(store: Path) -> _Identity:
-    """Return whether a WAL file exists, the inode and, without a WAL file, the size and mtime."""
+    """Return (WAL file exists, inode, size, mtime). Size and mtime are 0 if a WAL file exists."""
     has_log, found = Path(f"{store}-wal").exists(), store.stat()
     if has_log:
         return True, found.st_ino, 0, 0

@@ -63,7 +63,7 @@ class Replay:
     """The last use of each key, as (seq, time, hash)."""
     reversals: dict[int, int] = Factory(dict)
     former_units: list[tuple[ItemRow, int]] = Factory(list)
-    """Previous row and seq for each item that was deleted or had its unit or scale changed."""
+    """One (previous item row, seq) pair for each item deletion or change of unit or scale."""
 
     def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str]:
         """Replay a store's whole history, and yield a description of each inconsistency."""
@@ -179,7 +179,7 @@ def _name(key: Key) -> str:
 
 
 def _records(database: sqlite3.Connection) -> Iterator[tuple[Record, int]]:
-    """Yield each record in order with its number, which is above 0 for expiry rows."""
+    """Yield (record, number) pairs in order. The number is positive only for expiry rows."""
     commands = ((record, 0) for record in read_records(database, -(2**63), 2**63 - 1))
     rows = database.execute("SELECT seq, number, time_us, body FROM expiries ORDER BY seq, number")
     expiries = (

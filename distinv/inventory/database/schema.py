@@ -32,11 +32,14 @@ SCHEMA_VERSION = 5
 - 5: Same tables, written under protocol 3.
 """
 TABLES_VERSION = 3
-"""Schema version until `ClusterSettings` are first applied. Earlier releases can open it."""
+"""Schema version used until `ClusterSettings` are first applied. Earlier releases can read it."""
 SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
 """Schema version for each protocol, so that releases without that protocol reject the file."""
 OLDEST_READ = 1
-"""Oldest readable schema version. Opening upgrades it to `TABLES_VERSION` with its rows intact."""
+"""Oldest readable schema version.
+
+Opening such a file upgrades it to `TABLES_VERSION` and leaves its rows intact.
+"""
 OLDEST_SQLITE = (3, 26)
 """The SQLite version in RHEL 8 and its derivatives."""
 
@@ -109,11 +112,11 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """Index of the entry that set the voters, which is at most `index`."""
     voters_ballot: Ballot = NO_BALLOT
     voters: VoterSet | None = None
-    """The committed voter set in force at `index`, or None if unset or if the file is older."""
+    """The committed voter set in force at `index`, or None if unset or not recorded in the file."""
     keys_recorded_from: int = 0
     """First seq from which ledger rows record the idempotency key of their command."""
     protocol: int = 1
-    """Protocol version of the last `batch.ClusterSettings`, which also sets `limits`."""
+    """Protocol version from the last `batch.ClusterSettings`. `limits` has the same source."""
     limits: tuple[Limit, ...] = ()
     keys_forgotten_to: int | None = None
     """Seq up to which idempotency keys may have expired, or None in older files."""

@@ -92,7 +92,7 @@ class Kind(IntEnum):
     REVERSE = 20
     SET_THRESHOLDS = 21
     LOW_STOCK = 22
-    """A threshold signal caused by earlier effects in the same row, as are the next two kinds."""
+    """This and the next two kinds are threshold signals caused by earlier effects in the row."""
     OUT_OF_STOCK = 23
     BACK_IN_STOCK = 24
     KEY = 25
@@ -526,7 +526,7 @@ class Command(ArrayStruct, frozen=True):
 
 
 _MANY_LINES = 4
-"""Number of lines from which a bulk check is cheaper than checking each line."""
+"""Minimum number of lines for which a bulk check is cheaper than checking each line."""
 
 _SMALL_BYTES = 512
 """Size limit for cached commands. Caching larger commands could use a lot of memory."""
@@ -549,7 +549,10 @@ def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
 
 
 def kind_of(operations: Sequence[Operation]) -> str:
-    """Return a command's name for metrics and traces, such as `ship`, or `execute` if mixed."""
+    """Return a command's name for metrics and traces, such as `ship`.
+
+    A command with operations of different kinds is named `execute`.
+    """
     kinds = {each.kind for each in operations}
     return kinds.pop().name.lower() if len(kinds) == 1 else "execute"
 
@@ -667,7 +670,8 @@ def _check_lines(
 ) -> None:
     """Validate lines, using `check` for their quantities.
 
-    If `with_location` is given, a line with its own location is rejected for that reason.
+    `with_location`, if given, is the reason with which to reject a line that specifies its own
+    location.
     """
     count = len(lines)
     if not count:

@@ -183,7 +183,10 @@ def _protocol_2_decoder(annotation: Any) -> msgspec.msgpack.Decoder[Any]:
 
 @cache
 def _protocol_2_type(annotation: Any) -> Any:
-    """Derive the protocol 2 form of a type, with shorter structs and None for newer structs."""
+    """Return the protocol 2 form of a type.
+
+    Structs lose their newer fields, and structs that protocol 2 does not have become None.
+    """
     if isinstance(annotation, UnionType):
         return reduce(or_, map(_protocol_2_type, get_args(annotation)))
     if get_origin(annotation) is tuple:

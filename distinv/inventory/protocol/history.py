@@ -71,7 +71,7 @@ class Effect(ArrayStruct, frozen=True):
     about: Metadata
     lines: tuple[LineEffect, ...]
     item: ItemRow | None
-    """The item after it was put, or just before it was deleted."""
+    """The item after it was created or updated, or just before it was deleted."""
     location: LocationRow | None
     subject: Subject | None = None
     """Any other record that the operation affected, in its resulting state."""

@@ -151,7 +151,7 @@ class Accepted(ArrayStruct, frozen=True, tag=1):
     """The resulting state of each level that the command named, without duplicates."""
     items: tuple[ItemRow, ...] = ()
     locations: tuple[LocationRow, ...] = ()
-    """The resulting state of each location that the command put.
+    """The resulting state of each location that the command created or updated.
 
     In the first reply to a command, these rows are preceded by the previous state of any location
     that the command made sellable.

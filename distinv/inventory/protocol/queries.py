@@ -284,9 +284,12 @@ class KeyStatus(StrEnum):
     ABSENT = "absent"
     """No accepted command has used this explicit key so far."""
     UNDECIDED = "undecided"
-    """The session has not reached this number. Close the session through the log and retry."""
+    """The session has not reached this command number.
+
+    Close the session through the log, then repeat the query.
+    """
     NEVER = "never"
-    """The session closed before reaching this number, so the command can never take effect."""
+    """The session closed before reaching this command number, so the command can never run."""
     DROPPED = "dropped"
     """The command was decided, but its result is no longer stored."""
     UNKNOWN = "unknown"

@@ -41,8 +41,8 @@ Value: TypeAlias = int | str
 class Reason(IntEnum):
     """Reason for a rejection.
 
-    The numbers are stored on disk, as are the values of each reason in order. Only append new
-    reasons.
+    The numbers are stored on disk, so only append new reasons. The values that accompany a reason
+    are stored too, so their order must not change.
     """
 
     INVALID = 0

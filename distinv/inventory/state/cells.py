@@ -78,7 +78,7 @@ class ItemCell(_Cell):
     discontinued: bool = False
     version: int = 0
     live: bool = True
-    """False once the item is deleted, so that levels that refer to this cell look it up again."""
+    """False once the item is deleted, which makes its levels look up the item again."""
     threshold: ThresholdCell | None = None
     contribution: int = 0
     """Set to `UNCOUNTED` on loading and computed lazily, because few items are ever written."""

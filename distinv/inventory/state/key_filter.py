@@ -7,9 +7,12 @@ from zlib import crc32
 
 _BITS_MIN = 1 << 21
 _BITS_FOR_EACH = 32
-"""Bits per key that exists when the filter is built, which makes 4 MB for a million keys."""
+"""Bits allocated per existing key when the filter is built. A million keys take 4 MB."""
 _BITS_LEAST = 4
-"""Rebuild the filter below this many bits per key, where one new key in four needs a lookup."""
+"""Bits per key below which the filter is rebuilt.
+
+At this density, one new key in four needs a lookup.
+"""
 _READ_AT_ONCE = 2_000
 """Keys read per step, which takes about two milliseconds."""
 
@@ -74,7 +77,10 @@ class KeyFilter:
         return self._bits is not None and not self._bits.has(key)
 
     def read_more(self, count: int) -> None:
-        """Load more of the table's `count` keys. All added keys must have been written."""
+        """Load the next batch of keys from the table, which holds `count` keys in total.
+
+        Every key that was added to the filter must already have been written to the table.
+        """
         if self._next is None:
             if self._bits is not None and self._bits.room <= 0:
                 self._begin(count)

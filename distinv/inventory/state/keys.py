@@ -1,8 +1,8 @@
 """The table of explicit idempotency keys, with the payload hash and seq of each.
 
-Keys are kept for `Limits.keys_kept_us` of log time and are never evicted early; once there are
-`Limits.keys_max`, new keys are rejected. Each entry expires only a bounded number of keys, so that
-an idle week does not stall the next command.
+Keys are kept for `Limits.keys_kept_us` of log time and are never evicted early. Once the table
+holds `Limits.keys_max` keys, new keys are rejected. Only a bounded number of keys expire per log
+entry, so that the first command after an idle week does not stall.
 """
 
 from __future__ import annotations
@@ -125,7 +125,7 @@ class KeyTable:
         self.due_us = self._read_due()
 
     def write(self) -> None:
-        """Write the new keys. Always leaves a transaction open, because callers write more."""
+        """Write the new keys, and leave a transaction open for the caller's further writes."""
         if not self._database.in_transaction:
             self._database.execute("BEGIN IMMEDIATE")
         if self.new:

@@ -176,7 +176,10 @@ class _Chain:
                 yield record
 
     def seqs(self, first: int, last: int, most: int) -> list[int] | None:
-        """Return the seqs from `last` down to `first`, or None if that exceeds `most` lines."""
+        """Return the seqs from `last` down to `first`.
+
+        Return None if finding them would require scanning more than about `most` lines.
+        """
         found: list[int] = []
         for record in self.walk(first, last):
             if most <= 0:
@@ -205,7 +208,7 @@ class _Chain:
                     del self._heads[location]
 
     def _previous(self, record: Record, location: str) -> int | None:
-        """Return the seq before `record` in a level's chain, or None if it is not in the chain."""
+        """Return the seq before `record` in a level's chain, or None if `record` is not in it."""
         for effect in record.effects:
             for line in effect.lines if effect.kind not in NON_MOVING_KINDS else ():
                 if line.sku == self._sku and line.location == location:

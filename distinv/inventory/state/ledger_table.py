@@ -36,10 +36,10 @@ def _position_of(line: Line) -> HistoryPosition:
 
 
 def former_unit_key(sku: str, unit: str, scale: int) -> bytes:
-    """Return the `ledger_references` key that indexes the commands that retired a SKU's unit.
+    """Return the `ledger_references` key for a former unit and scale of a SKU.
 
-    The key is bytes, so it cannot equal a reference. NUL is a safe separator because SKUs and units
-    never contain it.
+    The key indexes the commands that changed this unit or scale, or deleted the item. It is bytes,
+    so it cannot equal a reference. NUL is a safe separator because SKUs and units never contain it.
     """
     return f"{sku}\0{unit}\0{scale}".encode()
 
@@ -124,7 +124,7 @@ class LedgerTable:
         self._former_units[sku].pop()
 
     def had_other_unit(self, sku: str, unit: str, scale: int, since: int) -> bool:
-        """Return whether a command at or after `since` retired a different unit or scale."""
+        """Return whether the item has had a different unit or scale at or after seq `since`."""
         own = former_unit_key(sku, unit, scale)
         if any(key != own and seq >= since for key, seq in self._former_units.get(sku, ())):
             return True
@@ -163,7 +163,7 @@ class LedgerTable:
         return 0 if last is None else row_checksum(*last[2:])
 
     def rows_after(self, position: HistoryPosition) -> Iterator[Line]:
-        """Iterate over all rows after a position. Finish before the table changes again."""
+        """Iterate over all rows after a position. The table must not change meanwhile."""
         for lines in (self.new, self._written):
             if lines and position >= _position_of(lines[0]):
                 first = bisect_right(lines, position, key=_position_of)

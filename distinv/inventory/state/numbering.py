@@ -21,18 +21,24 @@ SKIPS_SINCE = 3
 _EPOCH_US = 1_767_225_600_000_000
 """Midnight UTC on 2026-01-01."""
 _PER_SECOND = 10_000, 250, 10
-"""Assumed rates of seqs, reservation ids and stocktake ids.
+"""Assumed number of seqs, reservation ids and stocktake ids issued per second.
 
-At this rate, the reservation ids of a partitioned inventory last until the year 2152.
+At these rates, the reservation ids of a partitioned inventory last until the year 2152.
 """
 _FALLBACK = 1_000_000
 """Amount to skip if the store is already past the clock-based bound, which implies a bad clock."""
 _MARGIN = 1_000
-"""Number of final skipped seqs not treated as lost, since callers count back from a known seq."""
+"""Number of seqs at the end of a skipped range that are not treated as lost.
+
+Callers may arrive at these seqs by counting back from a seq that they know.
+"""
 
 
 class Skip(msgspec.Struct, frozen=True, array_like=True):
-    """The range skipped by one restore. New seqs and ids exceed the last three fields."""
+    """The range of numbers skipped by one restore.
+
+    New seqs, reservation ids and stocktake ids start above `seq`, `reservation` and `count`.
+    """
 
     after_seq: int
     """The last seq of the backup."""
@@ -44,7 +50,7 @@ class Skip(msgspec.Struct, frozen=True, array_like=True):
 def with_skip(
     skips: Sequence[Skip], seq: int, reservation: int, count: int, now_us: int
 ) -> tuple[Skip, ...]:
-    """Return `skips` extended for a new restore, given the store's last seq and ids."""
+    """Return `skips` with a range added for a new restore, given the store's last seq and ids."""
     lasts = max([seq, *[each.seq for each in skips]]), reservation, count
     by_clock = [rate * (now_us - _EPOCH_US) // 1_000_000 for rate in _PER_SECOND]
     ends = [end if end > last else last + _FALLBACK for last, end in zip(lasts, by_clock)]

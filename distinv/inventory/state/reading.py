@@ -387,7 +387,7 @@ NUMBER_MAX = 2**63 - 1
 def _take_page(
     rows: Iterable[Listed], limit: int, room_bytes: int, size: Callable[[Any], int]
 ) -> tuple[tuple[Listed, ...], bool]:
-    """Take up to `limit` rows and about `room_bytes`, but at least one row.
+    """Take rows until there are `limit` of them or they fill `room_bytes`, but take at least one.
 
     Return the rows and whether more remain.
     """

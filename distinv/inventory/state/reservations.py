@@ -11,7 +11,7 @@ from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
 
 _SLACK = 1_000
-"""The deadline heap is rebuilt when it exceeds twice the open reservations plus this slack."""
+"""The heap is rebuilt when its size exceeds twice the number of open reservations by this much."""
 
 
 class ReservationTable:
@@ -59,7 +59,7 @@ class ReservationTable:
         return None
 
     def start_clock(self, now_us: int) -> None:
-        """Move open reservations to the log's first timestamp, so they do not date from 1970."""
+        """Redate open reservations to the log's first timestamp, so they do not date from 1970."""
         for row in sorted(self.rows.live.values(), key=lambda row: row.id):
             deadline_us = row.deadline_us and row.deadline_us + now_us
             replace = msgspec.structs.replace

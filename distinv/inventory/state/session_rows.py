@@ -22,7 +22,10 @@ class SessionRows:
             yield decode_session(session, body)
 
     def write(self, changed: Iterable[tuple[int, Session | None]]) -> int:
-        """Write the changed sessions, and return the change to the digest. None deletes a row."""
+        """Write the changed sessions, and return the change to the digest.
+
+        If a session's state is None, its row is deleted.
+        """
         contributions, change = self._contributions, 0
         put, gone = [], []
         for session, state in changed:

@@ -63,7 +63,10 @@ _SELECT_CROSSED = f"""
 """
 """Selects the items whose last reported signals no longer match their stock."""
 _FREED_AT_ONCE = 10_000
-"""Cells freed per flush. This keeps up with new cells, and frees half a cache in ten flushes."""
+"""Number of evicted cells to free per flush.
+
+This rate keeps up with the creation of new cells, and frees half of the cache in ten flushes.
+"""
 _level_key = attrgetter("item.sku", "location.name")
 
 Shift: TypeAlias = tuple[LevelCell, int, int, int]
@@ -117,7 +120,10 @@ class Tables:
         self._items: dict[str, ItemCell | None] = {}
         """Recently used items. None marks a deleted item whose row is still in the database."""
         self._levels: _Levels = {}
-        """Recently used levels. Each refers to the item cell in `_items`, unless it was deleted."""
+        """Recently used levels.
+
+        Each refers to its item's cell in `_items`, unless the item was deleted.
+        """
         self._level_count = 0
         """Number of cells in `_levels`."""
         self._old_items: dict[str, ItemCell | None] = {}
@@ -306,7 +312,7 @@ class Tables:
         return row
 
     def end_reads(self) -> None:
-        """End the open transaction if it has only read. Call this after each entry and query.
+        """End the open transaction if it has written nothing. Call this after each entry and query.
 
         A separate transaction for each row would make reads 50% slower, while a long-lived
         transaction would prevent the write-ahead log from being reset.

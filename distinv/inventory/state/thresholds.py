@@ -56,7 +56,10 @@ class Thresholds:
         return ThresholdCell(sku, *row)
 
     def change(self, sku: str, reorder_point: int, before: ThresholdCell | None) -> ThresholdCell:
-        """Return a cell to replace `before`. It is checked for signals when the command ends."""
+        """Return a cell to replace `before`.
+
+        The new cell is checked for signals when the command ends.
+        """
         self._used = True
         cell = ThresholdCell(sku, reorder_point, before.signals if before is not None else 0)
         self.crossed[sku] = cell
