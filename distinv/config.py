@@ -30,13 +30,19 @@ class Timing:
     heartbeat_us: int = 50 * MILLISECOND
     """Maximum interval between a leader's heartbeats."""
     suspect_floor_us: int = 300 * MILLISECOND
-    """Minimum silence before a server is suspected to have failed (six heartbeats). A shorter
-    silence indicates packet loss or a busy machine, not a crash.
+    """Minimum time that a server must be silent before it is suspected to have failed (six
+    heartbeats).
+
+    A shorter silence indicates packet loss or a busy machine, not a crash.
     """
     suspect_ceiling_us: int = 2 * SECOND
-    """Maximum silence before a server is suspected, however irregular its heartbeats were."""
+    """Maximum time that a server can be silent before it is suspected to have failed, however
+    irregular its earlier heartbeats were.
+    """
     probe_after_us: int = 120 * MILLISECOND
-    """Silence (two missed heartbeats) after which a follower probes the leader's port."""
+    """Time without a message from the leader (two missed heartbeats) after which a follower checks
+    whether the leader's port is still open.
+    """
     watchdog_us: int = 600 * MILLISECOND
     """Time without a leader after which a server nominates itself, plus a random delay of up to the
     same length. Other servers' campaigns do not restart this timer.
@@ -75,8 +81,11 @@ class Timing:
     """Time that uninitialized servers listen for a cluster before proposing a new one."""
     identity_check_us: int = 60 * MILLISECOND
     """Duration of the identity check, in which a restarting server asks whether another process has
-    its id. It allows three probes, each with time for one turn of the other process (`tick_us`). It
-    is well below `suspect_floor_us`, so the check does not hold up an election.
+    its id.
+
+    This is long enough for three probes, each of which gives the other process one turn of its loop
+    (`tick_us`) to reply. It is well below `suspect_floor_us`, so the check does not hold up an
+    election.
     """
     link_nak_us: int = 10 * MILLISECOND
     """Time that a gap in a link's stream may remain before the missing data is requested again."""
@@ -124,9 +133,11 @@ class Timing:
     accepts no commands until the record arrives.
     """
     client_near_us: int = 2 * MILLISECOND
-    """Latency tolerance for choosing a server on a shared log. A server counts as near if its
-    round-trip time is at most 1.5 times the shortest, plus this value. Racks and zones differ by
-    less, and sites by more.
+    """Latency tolerance for choosing a server on a shared log.
+
+    A server counts as near if its round-trip time is at most 1.5 times the shortest one, plus this
+    value. Latency differences between racks or zones are below this tolerance, and those between
+    sites are above it.
     """
     client_deadline_us: int = 10 * SECOND
     """Default timeout of a client call."""
@@ -137,9 +148,10 @@ class Timing:
     client_ping_us: int = 100 * MILLISECOND
     """Interval at which a client with pending requests pings its server."""
     client_named_us: int = 10 * MILLISECOND
-    """Minimum interval between probes of a server that is reported to be the leader. One leader
-    change can produce several reports. A faulty server can trigger at most 100 probes per second,
-    which cost less than its own messages.
+    """Minimum interval between probes of a server that is reported to be the leader.
+
+    One leader change can produce several reports. A faulty server can trigger at most 100 probes
+    per second, and these cost less than the messages that trigger them.
     """
     client_answer_us: int = 1 * SECOND
     """Time after which a client leaves a server that is alive but has answered none of its
@@ -158,12 +170,16 @@ class Timing:
     leader does not use its clock to timestamp entries.
     """
     notice_us: int = 1 * SECOND
-    """Minimum interval between identical warnings about, and error replies to, the same address."""
+    """Minimum interval between identical warnings about one address, and between error replies to
+    that address.
+    """
     alarm_us: int = 60 * SECOND
     """Interval at which a problem that needs an operator is logged again."""
     commit_check_us: int = 10 * SECOND
-    """Idle time after which a server with metrics or other observers requests an empty entry. This
-    detects a log that cannot commit before the next sale depends on it.
+    """Idle time after which a server that has observers (such as metrics) requests an empty log
+    entry.
+
+    If the log cannot commit entries, this reveals the problem before the next sale fails.
     """
     store_flush_us: int = 200 * MILLISECOND
     """Maximum time from the first entry of a store transaction to its commit."""
@@ -265,11 +281,14 @@ class Limits(SharedLimits):
     """
     link_reorder_bytes: int = 8 << 20
     replay_window: int = 1_024
-    """Number of datagrams by which a sender's traffic may be reordered. An older datagram is
-    treated as a replay.
+    """Maximum number of positions by which a datagram may arrive out of order.
+
+    A datagram that arrives later than that is treated as a replay.
     """
     hello_attempts: int = 4
-    """Number of handshake attempts to an unresponsive address for which no data is queued."""
+    """Number of times that a handshake with an unresponsive address is attempted if no data is
+    queued for that address.
+    """
     notices_max: int = 256
     """Number of addresses tracked to rate-limit warnings. The oldest is evicted first."""
     peers_max: int = 16_384
@@ -328,8 +347,9 @@ class Limits(SharedLimits):
     takes about 10 ms on an SSD.
     """
     client_attempts: int = 8
-    """Maximum number of unanswered attempts per command. Since the timeout doubles each time, they
-    take longer than `client_deadline_us`.
+    """Maximum number of unanswered attempts per command.
+
+    Since the timeout doubles each time, this many attempts take longer than `client_deadline_us`.
     """
     client_window_bytes: int = 4 << 20
     """Maximum size of the commands that a client has in flight to one server. It is well below
@@ -349,23 +369,26 @@ class Limits(SharedLimits):
     """Number of levels, and of items, that a store keeps in memory after a flush (about 60 MB)."""
     store_checkpoint_rows: int = 16_000
     """Number of rows written before the store's write-ahead log is checkpointed in the background.
-    This amounts to at most as many pages (64 MB), and usually far fewer.
+
+    The rows occupy at most one database page each (64 MB in total), and usually far less.
     """
     store_flush_rows: int = 3_000
     """Number of new or modified rows at which the store commits its transaction. Writing them
     blocks the server for a few milliseconds. A level that changed many times counts as one row.
     """
     store_ahead_rows: int = 500
-    """Number of ledger rows written at a time ahead of a commit, which is possible because they
-    never change.
+    """Number of ledger rows per batch that the store writes before it commits.
+
+    Ledger rows can be written early because they never change.
     """
     store_flush_entries: int = 1_000
     """Maximum number of entries applied in one transaction. Entries lost in a crash are applied
     again.
     """
     revoked_max: int = 1_000
-    """Maximum number of names with revoked credentials. Changing the cluster key invalidates all
-    credentials at once.
+    """Maximum number of names whose credentials can be revoked.
+
+    To invalidate all credentials at once, change the cluster key.
     """
     cluster_name_bytes: int = 100
     """Maximum size of a cluster name or a server name. Both must fit in a one-datagram beacon."""
@@ -439,7 +462,9 @@ class Network:
     in.
     """
     interfaces_kept_us: int = 1 * SECOND
-    """Time for which the list of network interfaces is cached. Plugging in a cable takes longer."""
+    """Time for which the list of network interfaces is cached. It is shorter than the time needed
+    to plug in a cable.
+    """
     faults: FaultSettings = FaultSettings()
 
 

@@ -27,7 +27,7 @@ NO_HASH = bytes(HASH_BYTES)
 
 
 class Ballot(NamedTuple):
-    """Identifier of one leadership, ordered by term and then by the node that owns it."""
+    """Identifier of one period of leadership. Ballots are ordered by term, and then by node id."""
 
     term: Number
     node: Number
@@ -39,7 +39,10 @@ class Ballot(NamedTuple):
 NO_BALLOT = Ballot(0, 0)
 
 TERM_JUMP_MAX = 1 << 32
-"""Largest accepted jump above the promised term. A larger jump is a fault or an attack."""
+"""Maximum amount by which a new term may exceed the promised term.
+
+A larger jump indicates a fault or an attack.
+"""
 
 
 class Position(NamedTuple):

@@ -194,7 +194,7 @@ its deadline.
 
 @frozen
 class Reservation:
-    """Units that are unavailable to other orders until they are fulfilled, released or expire."""
+    """Units that are unavailable to other orders until the reservation ends."""
 
     id: int
     """Id of the reservation. Ids start at 1 and increase in order of creation."""
@@ -264,7 +264,7 @@ class LowStock:
     available: int
     """Units available across all sellable locations."""
     reorder_point: int | None
-    """The reorder point, or None in a change that removed it."""
+    """The reorder point, or None if this value reports that the reorder point was removed."""
 
 
 class _LazyLevels:
@@ -307,7 +307,7 @@ class Receipt(_LazyLevels):
 
 
 def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Receipt:
-    """Make a newly created receipt call `make` for its levels on first access, and return it."""
+    """Make a new receipt build its levels with `make` on first access. Return the receipt."""
     object.__delattr__(receipt, "levels")
     object.__setattr__(receipt, "_make_levels", make)
     return receipt

@@ -46,7 +46,7 @@ def test_single_location_string_is_not_split_into_letters() -> None:
     assert make_claims("till-7", "till", locations="A1").locations == ("A1",)
 
 
-def test_sets_contain_only_known_rights() -> None:
+def test_named_sets_of_rights_contain_only_known_rights() -> None:
     assert {right for rights in SETS.values() for right in rights} <= RIGHTS.keys()
 
 

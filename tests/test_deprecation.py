@@ -37,7 +37,7 @@ def module(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     return sys.modules["shop"]
 
 
-def test_renamed_name_warns_and_unknown_name_raises(module: ModuleType) -> None:
+def test_deprecated_name_warns_and_unknown_name_raises(module: ModuleType) -> None:
     deprecated_aliases("shop", {"Article": "distinv.Item"})
     with pytest.warns(DeprecationWarning, match=r"shop\.Article is deprecated: use distinv\.Item"):
         assert module.Article is distinv.Item

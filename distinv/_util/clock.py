@@ -12,7 +12,10 @@ _CLOCK_BOOTTIME: int | None = getattr(time, "CLOCK_BOOTTIME", None)  # Linux onl
 
 
 def monotonic_us() -> int:
-    """Return the monotonic time in microseconds. `testing.clock` lists its importers."""
+    """Return the monotonic time in microseconds.
+
+    Modules that import this function must be listed in `testing.clock`.
+    """
     return time.monotonic_ns() // 1_000
 
 

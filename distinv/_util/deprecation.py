@@ -14,7 +14,7 @@ _Class = TypeVar("_Class", bound=type)
 
 
 def _warn(old: str, new: str) -> None:
-    """Warn at the line that called this function's caller."""
+    """Emit a DeprecationWarning that points to the line where the deprecated name was used."""
     warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=3)
 
 
@@ -104,7 +104,8 @@ def _accept_old_arguments(cls: Any, names: Mapping[str, str]) -> None:
         for old, new in names.items():
             if old in kwargs:
                 _warn(f"{cls.__name__}.{old}", new)
-                # `attrs.evolve` passes the current value under the new name too, so the old wins.
+                # `attrs.evolve` also passes the current value under the new name, so the value
+                # given under the old name must take precedence.
                 kwargs[new] = kwargs.pop(old)
         original(self, **kwargs)
 

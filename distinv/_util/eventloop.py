@@ -58,7 +58,8 @@ def _asyncio_loop() -> asyncio.AbstractEventLoop | None:
 
     When trio runs in guest mode, an asyncio loop is running too, but it has no current task.
     """
-    if "asyncio" not in sys.modules:  # Spare trio programs the 20 ms that the import takes.
+    # Avoid importing asyncio, which would cost a trio program 20 ms.
+    if "asyncio" not in sys.modules:
         return None
     import asyncio
 
@@ -249,7 +250,9 @@ class SocketReader(Generic[T]):
 
 
 class Alarm:
-    """Wakes a single waiting task at the latest deadline set, or when `ring` is called."""
+    """Wakes a single waiting task when the most recently set deadline passes, or when `ring` is
+    called.
+    """
 
     def __init__(self) -> None:
         self._new_future = future_maker()

@@ -13,9 +13,11 @@ from msgspec import Meta
 
 NUMBER_MAX = 2**63 - 1
 TEXT_CHARS_MAX = 4_096
-"""Sized for error details, the longest texts in any message."""
+"""Maximum length of a text field. It is large enough for error details, which are the longest texts
+in any message.
+"""
 ITEMS_MAX = 65_536
-"""More than the number of minimal entries that fit in the largest message."""
+"""Maximum length of a list field. Even the largest message cannot hold this many log entries."""
 HASH_BYTES = 16
 
 Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]

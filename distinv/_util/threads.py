@@ -60,7 +60,7 @@ def start_native_thread(run: Callable[[], None], name: str) -> threading.Thread 
 
 
 class Signal(Protocol):
-    """A one-shot event that its creator waits for and any thread can set."""
+    """A one-shot event. The thread that creates it waits for it, and any thread can set it."""
 
     def set(self) -> None: ...
     def wait(self) -> None: ...

@@ -76,7 +76,9 @@ class Backend(ABC):
         """Look up the outcome of a command. See `AsyncInventory.resolve`."""
 
     async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:
-        """Try to release a reservation while an exception propagates, ignoring any DistinvError."""
+        """Try to release a reservation while an exception propagates. Ignore any DistinvError from
+        the release.
+        """
         with suppress(DistinvError):
             await release()
 
@@ -87,7 +89,10 @@ class Backend(ABC):
     async def query_page(
         self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
     ) -> Page[T]:
-        """Return a page of a list in log order. Partitioned backends use their own cursors."""
+        """Return one page of a list that is sorted in log order.
+
+        Partitioned backends use their own cursor format.
+        """
         return await self.query(query_after(after))
 
     @abstractmethod

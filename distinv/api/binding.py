@@ -20,8 +20,8 @@ AsyncMethod: TypeAlias = Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]
 
 MYPY = False
 if not MYPY:
-    # Only pyright infers this narrower type for `async def`, and it needs the type to match these
-    # methods against a user's Protocol.
+    # Only pyright infers this narrower type for `async def`. Without it, pyright would not match
+    # these methods against a user's Protocol.
     AsyncMethod: TypeAlias = "Callable[Concatenate[Any, P], CoroutineType[Any, Any, T]]"
 
 

@@ -822,7 +822,7 @@ BUILDERS: dict[str, Callable[..., Call[Any]]] = {
 
 
 def _method(build: Callable[P, Call[T]]) -> AsyncMethod[P, T]:
-    """Derive the method that builds a command and sends it."""
+    """Turn a command builder into an async method that builds the command and sends it."""
 
     async def command(
         self: AsyncCommands, /, *args: Any, timeout: float | None = None, **kwargs: Any

@@ -66,7 +66,7 @@ def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:
 
 
 def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
-    """Warn about each existing location that the default of `sellable` has made sellable."""
+    """Warn about each existing location that became sellable because `sellable` was omitted."""
     if accepted.replayed:
         return
     closed = {row.name for row in accepted.locations if not row.sellable}

@@ -102,7 +102,10 @@ class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
         return queries.encode_query(self.query)
 
     def value(self, answer: bytes) -> T_co:
-        """Decode the response. Raises NotFound or InvalidRequest, without a seq, for a failure."""
+        """Decode the response.
+
+        If the query failed, raises NotFound or InvalidRequest. These errors have no seq.
+        """
         decoded = queries.decode_query_result(answer)
         if isinstance(decoded, queries.Failure):
             raise class_of(decoded.code)(decoded.message)
@@ -329,7 +332,7 @@ def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:
 
 
 def resolve(key: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Resolution]:
-    """Look up a command's outcome. See `Resolution.session` if it is still undecided."""
+    """Look up a command's outcome. If the command is still undecided, see `Resolution.session`."""
     plain = text(key)
     return _prepare(
         queries.ResolveQuery(plain), options, lambda answer: resolution_of(plain, answer)
@@ -473,7 +476,9 @@ def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> PreparedQuery
 
 
 def _expect(kind: type[T]) -> Callable[[Any], T]:
-    """Return a function that checks that a response is a `kind`, and returns it unchanged."""
+    """Return a function that checks that a response has the type `kind`, and returns the
+    response.
+    """
 
     def read(answer: Any) -> T:
         if not isinstance(answer, kind):
@@ -500,7 +505,7 @@ def _prepare_page(
 
 
 def _method(build: Callable[P, PreparedQuery[T]]) -> AsyncMethod[P, T]:
-    """Derive the method that builds a query and returns its value."""
+    """Turn a query builder into an async method that runs the query and returns its result."""
 
     async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> T:
         return await self._backend.query(build(*args, **kwargs))
@@ -510,7 +515,10 @@ def _method(build: Callable[P, PreparedQuery[T]]) -> AsyncMethod[P, T]:
 
 
 def _log_method(build: Callable[P, PreparedQuery[Page[T]]]) -> AsyncMethod[P, Page[T]]:
-    """Derive the method for a list in log order, whose `after` cursor depends on the backend."""
+    """Turn a query builder into an async method that lists rows in log order.
+
+    The backend determines the format of the `after` cursor.
+    """
 
     async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> Page[T]:
         def query_after(cursor: Cursor | None) -> PreparedQuery[Page[T]]:

@@ -44,8 +44,10 @@ class StockCopy:
         self.items: dict[str, Item] = {}
         self.locations: dict[str, Location] = {}
         self.reorder_points: dict[str, int] = {}
-        """Known reorder points by SKU. Every low item is included, because the history records the
-        reorder point whenever it is crossed.
+        """Known reorder points by SKU.
+
+        Every item that is low on stock is included, because the history records a reorder point
+        whenever the stock crosses it.
         """
         self._levels: dict[str, dict[str, _Quantities]] = {}
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
@@ -102,7 +104,8 @@ class StockCopy:
         elif location is not None:
             self.locations[location.name] = location_of(location)
             self._changed |= dict.fromkeys(self.items)
-        if isinstance(subject, ThresholdRow):  # A change of an item's scale can carry one too.
+        # Changing an item's scale can also change its reorder point.
+        if isinstance(subject, ThresholdRow):
             self._changed[subject.sku] = None
             self.reorder_points[subject.sku] = subject.reorder_point
             if subject.reorder_point < 0:
@@ -151,7 +154,10 @@ class StockCopy:
         return "low" if available <= self.reorder_points.get(sku, 0) else None
 
     def scanned(self, code: str) -> list[str]:
-        """Return the SKUs for a scanned code: the code if it is a SKU, or else barcode matches."""
+        """Return the SKUs that match a scanned code.
+
+        If the code is itself a SKU, return only that SKU. Otherwise, look the code up as a barcode.
+        """
         return [code] if code in self.items else sorted(self._barcodes.get(_normal(code), ()))
 
     def find(

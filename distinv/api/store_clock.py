@@ -39,7 +39,9 @@ class StoreClock:
 
 
 def _machine_clock() -> Callable[[], Reading]:
-    """Return a reader for the system clock that accepts a jump only after it has persisted."""
+    """Return a function that reads the system clock, and accepts a clock jump only once the jump
+    has persisted.
+    """
     wall = WallClock(Timing().max_clock_skew_us)
 
     def read() -> Reading:
@@ -51,7 +53,7 @@ def _machine_clock() -> Callable[[], Reading]:
 
 
 def _given_clock(clock: Callable[[], int]) -> Callable[[], Reading]:
-    """Return a reader for a custom clock, whose forward steps count as elapsed time."""
+    """Return a function that reads a custom clock, and counts its forward steps as elapsed time."""
     before_us: int | None = None
     passed_us = 0
 

@@ -279,7 +279,9 @@ class Resolution:
     key: str
     status: KeyStatus
     session: int
-    """For an undecided command, the session to close through the log before querying again."""
+    """If the command is undecided, the session that must be closed through the log before the key
+    is queried again.
+    """
     outcome: Outcome | None
 
     def conclude(self) -> Receipt | RejectionError | None:

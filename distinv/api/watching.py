@@ -60,7 +60,7 @@ HistoryPosition = tuple[int, int]
 """Position of a history row: its seq, and its number within that seq."""
 
 _END = 1 << 62
-"""A row number that is greater than that of any expiry following a command."""
+"""A row number that sorts after all expiry rows with the same seq."""
 
 
 @frozen
@@ -75,7 +75,9 @@ class WatchToken:
     number: int
     parts: int | None = None
     checksum: int | None = None
-    """Checksum of the last row up to this position, to detect that a restore has replaced it."""
+    """Checksum of the last row at or before this position. It reveals whether a restore has
+    replaced that row.
+    """
 
     def __str__(self) -> str:
         parts = "" if self.parts is None else f".{self.parts}"
@@ -146,8 +148,8 @@ class Watch:
     def read(self, answer: History) -> Iterator[Change | Progress]:
         """Yield the events in a response, in order. Raises WatchCompacted.
 
-        The first response must come from a linearizable read. A starting position beyond that
-        response does not exist, and raises InvalidRequest.
+        The first response must come from a linearizable read. Raises InvalidRequest if the watch
+        starts beyond the end of that response, because no such position exists yet.
         """
         reported = False
         for _, change, effects in self.read_all(answer):
@@ -258,7 +260,10 @@ class Watch:
 
 
 def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> bool:
-    """Return whether the server's history differs from the token's. Only a local read may lag."""
+    """Return whether the server's history differs from the history that the token refers to.
+
+    A server that is behind the token counts as different only if the read was linearizable.
+    """
     if token.checksum is None:
         return False
     has_not_reached = answer.start_checksum is not None and answer.end_checksum is None

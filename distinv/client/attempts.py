@@ -56,11 +56,14 @@ _ADVICE = "Send it again with the same key, or use `resolve(error.idempotency_ke
 class _Key:
     in_flight: int = 0
     events: int = 0
-    """Number of attempts and interruptions. A result settles the key only if none has occurred
-    since its own attempt began.
+    """Number of attempts and interruptions so far.
+
+    An attempt's result settles the key only if this number has not changed since the attempt began.
     """
     doubts: dict[int, dict[int, int]] = Factory(dict)
-    """Last abandoned command number of each session, by cluster id (0 if the id was unknown)."""
+    """Number of the last abandoned command in each session, grouped by cluster id (0 if the id was
+    unknown).
+    """
 
     def is_in_doubt(self, cluster_id: int) -> bool:
         if self.in_flight or not cluster_id:
@@ -174,7 +177,9 @@ class Attempts:
         return error
 
     def settle(self, attempt: Attempt, answer: object) -> None:
-        """Settle a key when the caller of a finished call receives its result or rejection."""
+        """Settle the key of a finished call, once the caller has received the result or the
+        rejection.
+        """
         if isinstance(answer, Reservation | Count) and answer.replayed:
             return  # The call still has to read the current state, which can fail.
         if attempt.was_first or not isinstance(answer, DistinvError):
@@ -239,7 +244,8 @@ class Attempts:
         fence: Callable[[], Awaitable[bool]],
         lookup: Callable[[], Awaitable[T | None]],
     ) -> T | None:
-        """Return the result of `lookup`, but None only if no attempt can still be applied.
+        """Return the result of `lookup`. A result of None is returned only if no attempt can still
+        be applied.
 
         `fence` must return whether it has decided all abandoned attempts. If the key is in doubt,
         Unavailable is converted to OutcomeUnknown.
@@ -277,7 +283,7 @@ class Attempts:
             _TABLE.drop_if_settled((self._cluster_name, key), entry)
 
     def _checked(self, key: str, error: DistinvError) -> DistinvError:
-        # This is a bug in the application, which no retry would fix.
+        # A ConfigError indicates a bug in the application, which no retry would fix.
         if isinstance(error, ConfigError):
             return error
         name = self._cluster_name, key

@@ -1,4 +1,4 @@
-"""Log messages and errors that explain which server serves this client, or why none does."""
+"""Log messages and errors that explain which server this client uses, or why it has none."""
 
 from __future__ import annotations
 
@@ -41,7 +41,10 @@ class ConnectionProblems:
         self._denied: Notice | None = None
         self._foreign: str = ""
         self.other_history: Address | None = None
-        """Address of a server with a different history, if no other server answers."""
+        """Address of a server that has this cluster name but a different history.
+
+        It is reported if no other server answers.
+        """
         self.denied_since: int | None = None
         """Time when a server first rejected the client's key or protocol version."""
 
@@ -135,7 +138,10 @@ class ConnectionState(NamedTuple):
     reached: bool
     """Whether the leader answers this client."""
     shared_log: bool = False
-    """Whether the cluster uses a shared log. If so, `leader` is the current server, when ready."""
+    """Whether the cluster uses a shared log.
+
+    If so, `leader` refers to the current server, as long as that server is ready.
+    """
 
 
 class ConnectionLog:

@@ -123,7 +123,8 @@ class ClientBackend(Backend):
         call, waiter, attempt, deadline = begun
         assert self.driver is not None
         try:
-            completion = await self.driver.end(waiter)  # This returns even if the client is closed.
+            # This returns even if the client has been closed.
+            completion = await self.driver.end(waiter)
         except OutcomeUnknown as error:
             if attempt is None and error.idempotency_key:
                 self.attempts.doubt(error.idempotency_key)
@@ -142,7 +143,9 @@ class ClientBackend(Backend):
         return value
 
     async def _confirm(self, rejection: RejectionError, attempt: Attempt, deadline: int) -> None:
-        """Raise OutcomeUnknown if an earlier attempt may be applied despite this rejection."""
+        """Raise OutcomeUnknown if an earlier attempt may take effect even though this one was
+        rejected.
+        """
         key = attempt.key
         if isinstance(rejection, IdempotencyKeyReused):
             return

@@ -218,7 +218,9 @@ class ClientDriver:
         self._alarm.set(max(0, self._due - now) / SECOND)
 
     def _note(self, notice: Notice) -> None:
-        """Log a notice only once, since it recurs for as long as its cause persists."""
+        """Log a notice the first time only, because it is repeated for as long as its cause
+        persists.
+        """
         if notice in self.warnings:
             return
         host, port = notice.address

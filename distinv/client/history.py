@@ -33,7 +33,9 @@ class HistoryCheck:
         """Forget the history seen so far."""
         self._mark = b""
         self._holder: _Process = (NodeId(0), 0)
-        """The server process whose history is known to include the mark."""
+        """The server process whose history is known to include everything that this client has
+        seen.
+        """
         self.restart()
 
     def restart(self) -> None:
@@ -42,7 +44,7 @@ class HistoryCheck:
         self._asked_at = 0
         self._retry_at: int | None = None
         self.undecided = ""
-        """Reason that the current server gave for being unable to decide, or empty."""
+        """The current server's reason why it cannot check the client's history yet, or empty."""
 
     @property
     def has_data(self) -> bool:
@@ -58,7 +60,10 @@ class HistoryCheck:
         return server, self._endpoint.boot_of(server)
 
     def saw(self, server: NodeId, mark: bytes, *, checked: bool) -> None:
-        """Record the mark in a response. Pass `checked` if its request needed a prior check."""
+        """Record the history position (`mark`) that a response reports.
+
+        `checked` is true if the request could only be sent after a history check.
+        """
         if mark > self._mark:
             process = self._process(server)
             if checked or process == self._holder or not self._mark:
@@ -87,7 +92,9 @@ class HistoryCheck:
         return HistoryQuery(self._mark, self._holder[0], session, nonce, answered)
 
     def on_answer(self, server: NodeId, answer: HistoryAnswer) -> None:
-        """Record that the current server's history includes the queried mark."""
+        """Record that the current server's history includes the position that the client asked
+        about.
+        """
         if answer.mark == self._mark:
             self._holder = self._process(server)
         self._timeouts = 0
@@ -98,7 +105,9 @@ class HistoryCheck:
         self.undecided = reason
 
     def resume(self) -> None:
-        """Allow an immediate retry, because a server with a new leader may be able to decide."""
+        """Allow an immediate retry, because the server has a new leader and may be able to complete
+        the check.
+        """
         self._retry_at = None
 
     def on_paused(self, now: int) -> None:

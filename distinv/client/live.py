@@ -42,7 +42,10 @@ from distinv.errors import (
 from distinv.model import MAIN, Item, Level
 
 STALE_AFTER_S = 3.0
-"""Silence after which the copy counts as stale. Servers answer a watch at least once a second."""
+"""Time without a response after which the copy counts as stale.
+
+Servers answer a watch at least once a second.
+"""
 _RETRY_S = 1.0
 _PAUSE_S = 0.1
 """Pause between queries once the copy has caught up, so that each response covers more changes."""
@@ -148,7 +151,9 @@ class LiveStock(LiveReads):
         self.heard_at = 0.0
         """Event loop time of the last response from a server."""
         self.leader_changes: deque[tuple[datetime, str]] = deque(maxlen=_LEADER_CHANGES_KEPT)
-        """Time and new leader's name for the last few leader changes, newest first."""
+        """The last few leader changes, newest first, as pairs of the time and the new leader's
+        name.
+        """
 
     async def __aenter__(self) -> Self:
         self._backend.require_driver()
@@ -175,7 +180,9 @@ class LiveStock(LiveReads):
 
     @property
     def servers(self) -> tuple[KnownServer, ...]:
-        """The client's known servers. All are marked unreachable while none of them answers."""
+        """The servers that the client knows. If none of them answers, all are marked
+        unreachable.
+        """
         servers = self._client.servers
         is_connected = self._current or self._backend.opened().session.current_server is not None
         return tuple(
@@ -287,5 +294,5 @@ class LiveStock(LiveReads):
 
 
 async def follow(stock: LiveStock) -> None:
-    """Keep a `LiveStock` up to date without entering it, until its client is closed."""
+    """Keep a `LiveStock` up to date without `async with`, until its client is closed."""
     await stock._follow()

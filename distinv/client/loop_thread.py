@@ -59,7 +59,9 @@ class _Job:
 
 
 class LoopThread:
-    """A thread that keeps the async context manager `resource` entered from `start` to `stop`."""
+    """A thread that enters the async context manager `resource` on `start`, and exits it on
+    `stop`.
+    """
 
     def __init__(
         self,
@@ -165,7 +167,8 @@ class LoopThread:
             if self._stopping:
                 stopped.set()
 
-        # The resource exits first, which fails the pending calls that the group waits for.
+        # The resource exits before the task group. This fails the pending calls, for which the
+        # group would otherwise keep waiting.
         async with anyio.create_task_group() as group, self._resource:
             self._wake = partial(threadsafe_scheduler(), start_jobs)
             start_jobs()
@@ -173,13 +176,17 @@ class LoopThread:
 
     def _start(self, group: TaskGroup, job: _Job) -> None:
         if (sniffio := sys.modules.get("sniffio")) is not None:
-            # A caller that runs its own event loop may have another async library in its context.
+            # If the caller runs its own event loop, its context variables may name a different
+            # async library.
             sniffio.current_async_library_cvar.set(self._backend)
         group.start_soon(job.run)
 
 
 def _gevent_loop() -> asyncio.AbstractEventLoop:
-    """Return a loop that yields to other greenlets, since threads that it starts are greenlets."""
+    """Return an event loop that yields to other greenlets.
+
+    This is needed because, under gevent, the threads that the loop starts are greenlets.
+    """
     import asyncio
 
     return asyncio.SelectorEventLoop(import_module("gevent.selectors").GeventSelector())

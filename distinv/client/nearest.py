@@ -34,7 +34,11 @@ class Nearest:
         """Send time of each ping in this round, by ping number."""
 
     def begin(self, now: int, avoid: NodeId | None = None) -> None:
-        """Start a round. Exclude `avoid`, a just-abandoned server that may answer only pings."""
+        """Start a round of pings.
+
+        `avoid` is a server that the client has just left. It is excluded, because it may be
+        answering pings but nothing else.
+        """
         if avoid is not None:
             self._avoid, self._avoid_until = avoid, now + self._timing.client_deadline_us
         elif now >= self._avoid_until:

@@ -1,4 +1,5 @@
-"""A client's reads and admin requests, which are unordered and retried whenever that may help.
+"""A client's reads and admin requests. They are unordered, and are retried whenever a retry may
+help.
 
 Local reads have their own queue. They can be answered without a leader, so they must not wait for
 requests that need one.
@@ -61,8 +62,9 @@ class PendingRead:
     patience_us: int = 0
     """Time for which the server may hold the response while there are no changes."""
     begun: bool = False
-    """Whether a leader may have started on the request, in an attempt whose response was lost or
-    asked for a retry.
+    """Whether a leader may have started to process the request.
+
+    This is the case if the response to an attempt was lost, or told the client to retry.
     """
     unsettled: bool = False
     """Like `begun`, but not set by responses that only report a missing leader."""
@@ -74,7 +76,9 @@ class PendingRead:
 
     @property
     def removes_server(self) -> bool:
-        """Whether this request removes a server, and so has succeeded if the server is gone."""
+        """Whether this request removes a server. Such a request has succeeded if the server is
+        gone.
+        """
         return self.admin is not None and self.admin[0] in ("remove", "leave")
 
     def expire(self, now: int) -> None:
@@ -286,7 +290,10 @@ class Reads:
         return read.sent_at + (self._timing.client_read_us << doublings)
 
     def deadline(self, *, paused: bool = True) -> int | None:
-        """Return the time of the next timeout or, if `paused` is set, of an earlier retry."""
+        """Return the time of the next timeout.
+
+        With `paused`, return the time at which a paused queue resumes, if that is earlier.
+        """
         first = self._timeout_at if self.in_flight else None
         for queue in self._queues if paused else ():
             if queue.paused and queue.waiting:

@@ -51,7 +51,9 @@ class SilenceDetector:
 
     def __init__(self, timing: Timing) -> None:
         self.pending_since: int | None = None
-        """Time since which a response has been pending, regardless of other traffic, or None."""
+        """Time when the client began to wait for a response, or None. Other traffic does not reset
+        it.
+        """
         self.timeout_us = timing.client_silence_us
         """Time for which the current server may be silent."""
         self._timing = timing
@@ -93,7 +95,10 @@ class SilenceDetector:
             self.pending_since = now
 
     def probes(self, since: int, now: int) -> bool:
-        """Return whether to probe the server's port now. This is true once per silence."""
+        """Return whether to check that the server's port is still open.
+
+        This returns True only once in each period of silence.
+        """
         if now - since < 2 * self._timing.client_ping_us:
             self._probed = False
             return False
@@ -132,18 +137,24 @@ class LeaderProbe:
         self.waits_until: int | None = None
         """Deadline for the leader's reply, after which the client stays with its current server."""
         self.ping_at: int | None = None
-        """Time to ping the leader again, after the current server has rejected a request."""
+        """Time at which to ping the leader again. It is set when the current server rejects a
+        request that needs the leader.
+        """
         self.is_untried = False
-        """Whether the reported leader has not been tried yet, and so has rejected nothing."""
+        """Whether no request has been sent to the leader since it was reported. If so, it cannot
+        have rejected any.
+        """
         self.first_ping_at: int | None = None
-        """Time of the first ping, which goes only to the leader reported last by then."""
+        """Time at which to send the first ping. If several leaders are reported by then, only the
+        last one is pinged.
+        """
         self._next_ping_after = 0
         self.resend = False
         """Whether to resend pending requests to the current server if the leader is silent."""
         self._ping_us = ping_us
         self._named_us = named_us
         self._hint_at = 0
-        """Earliest time at which another unverified hint counts as new."""
+        """Earliest time at which another unverified leader hint is treated as new."""
 
     def on_hint(self, now: int, *, certain: bool) -> bool:
         """Record that a different leader was reported, and return whether to treat this as new.

@@ -45,7 +45,10 @@ class Requests(Protocol):
         ...
 
     def forget_cluster(self) -> None:
-        """Discard cluster state, because the client is not `bound` and moves to another cluster."""
+        """Discard all state about the cluster, because the client is switching to another one.
+
+        This happens only if the client is not `bound`.
+        """
         ...
 
     def rewind(self, now: int, *, pause: bool = False) -> None:
@@ -333,7 +336,8 @@ class Router:
         return heads or not served or message.ballot > self.table.ballot
 
     def _on_leaderless_list(self, server: Server, message: Servers, now: int) -> None:
-        """Handle a server list from a server that has lost its leader, whatever its ballot.
+        """Handle a server list whose sender has lost its leader. This applies whatever the list's
+        ballot is.
 
         Other servers may have a new leader, and a more accurate list.
         """
@@ -397,7 +401,11 @@ class Router:
     # --- Choosing a server --------------------------------------------------------------------
 
     def _consider(self, server: Server, now: int) -> None:
-        """With no current server, attach to this one if it is the best choice, or wait briefly."""
+        """Make `server` the current server if it is the best choice, or else wait briefly for a
+        better one.
+
+        This is called only while there is no current server.
+        """
         leader = self.table.leader if self.table.leader != self._avoid else None
         good = server.node != self._avoid and server.follows != 0
         if server.node == leader or (leader is None and good) or len(self.table) == 1:
@@ -429,7 +437,10 @@ class Router:
             self._requests.resume()
 
     def leave(self, now: int, *, silent: bool) -> None:
-        """Abandon the current server and search for another. `silent` counts a failed attempt."""
+        """Abandon the current server and search for another.
+
+        If `silent` is true, the requests in flight count as failed attempts.
+        """
         if self.current is None:
             return
         self._endpoint.reset(self.current, now)
@@ -520,7 +531,9 @@ class Router:
     # --- Searching for servers ----------------------------------------------------------------
 
     def wake(self, now: int) -> None:
-        """Search immediately for a new call, unless a search has just been made."""
+        """Search for servers immediately because a call was submitted, unless a search has just
+        been made.
+        """
         if self._unreachable is not None and self._leader_probe.ping_at is None:
             self._leader_probe.ping_at = now  # The leader may be reachable by now.
         if self.current is None and self._searched_at is not None:
@@ -534,7 +547,7 @@ class Router:
         self._settle_at = None
 
     def _slow_down_search(self, now: int) -> None:
-        """Reduce searches to a low rate, because the current server is working."""
+        """Search for servers less often, because the current server is working."""
         self._search_backoff.failures = 0
         quiet = self._timing.link_idle_us
         self._search_at = now + quiet + self._random.randrange(quiet)
@@ -548,8 +561,8 @@ class Router:
             if self._nearest is not None:
                 self._nearest.begin(now)
             return
-        # With no usable server, retry those with a different history. Their data may have been
-        # restored since.
+        # If no server is usable, retry the servers that had a different history. Their data may
+        # have been restored in the meantime.
         since = now - self._timing.beacon_us
         self._forked = {node: at for node, at in self._forked.items() if at > since}
         for server in self.table.all():
@@ -663,7 +676,9 @@ class Router:
         return max(since, self._calls_since, self._lost_at) + self._timing.client_denied_us
 
     def deadline(self) -> int:
-        """Return the time at which to call `on_deadline`. A next search is always scheduled."""
+        """Return the time at which to call `on_deadline`. There always is one, because another
+        search is always scheduled.
+        """
         first = self._search_at
         for time in (
             self._leader_probe.waits_until,

@@ -32,8 +32,9 @@ class Server:
     votes: bool | None = None
     lag: int | None = None
     leaderless_since: int | None = None
-    """Time, on the client's clock, since which the server has had no leader. None if it has a
-    leader or this is unknown.
+    """Time at which the server lost its leader, on the client's clock.
+
+    None if the server has a leader, or if the time is unknown.
     """
     round_trip_us: int = 0
     """Shortest measured round-trip time, or 0. This field and `rank` are used by `Nearest`."""
@@ -147,8 +148,8 @@ class ServerTable:
     def best_alive(self, since: int, avoid: NodeId | None) -> Server | None:
         """Return the best server seen since `since`, or None.
 
-        In order of importance, prefer a server that is not `avoid`, is the leader, and has a
-        leader.
+        The criteria, in order of importance, are that the server is not `avoid`, that it is the
+        leader, and that it has a leader.
         """
         alive = [server for server in self._servers.values() if server.seen_since(since)]
         return max(alive, key=lambda server: self._merit(server, avoid), default=None)

@@ -127,7 +127,10 @@ class ClientSession:
         self.notices: list[Notice] = []
         """Buffer for `take_notices`."""
         self._expected_at: int | None = None
-        """Last value of `deadline`. Being called much later means that this process was paused."""
+        """Last value that `deadline` returned.
+
+        If the session next runs much later than this, the process was paused.
+        """
         self._handlers: dict[type, Callable[[Server, Any, int], None]] = {
             Reply: self._on_reply,
             Answer: self._on_answer,
@@ -434,7 +437,7 @@ class ClientSession:
             self._router.leave(now, silent=False)
 
     def _pump(self, now: int) -> None:
-        """Pass to the link all requests that can be sent to the current server now."""
+        """Hand the link every request that can be sent to the current server now."""
         server_id = self._router.current
         if server_id is None or not self._router.ready:
             return
@@ -535,9 +538,9 @@ class ClientSession:
             if isinstance(message, Beacon):
                 self._router.on_beacon(incoming, message, now)
                 if self._router.table.get(incoming.peer) is not None:
-                    # The first relay seen determines the history. A copy of a shared log lists the
-                    # servers of the original, and the client might otherwise switch to a nearer one
-                    # of those.
+                    # The client adopts the history of the first relay that it sees. A copy of a
+                    # shared log still lists the original cluster's servers, and the client might
+                    # otherwise switch to one of them because it is nearer.
                     self._history.saw(incoming.peer, message.mark, checked=False)
             elif isinstance(message, ClusterDissolved):
                 self._router.on_dissolved(message, now)
@@ -567,7 +570,8 @@ class ClientSession:
             self._history.on_answer(server.node, message)
 
     def _on_opened(self, server: Server, message: SessionOpened, now: int) -> None:
-        # A protocol 2 server sends no mark, but newer servers can still check the session.
+        # A protocol 2 server sends no history position, but newer servers can still check the
+        # session.
         self._history.saw(server.node, message.mark or BEGINNING, checked=True)
         self._stream.opened(message, now)
 

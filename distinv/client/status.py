@@ -20,7 +20,10 @@ SERVING = ("leader", "relay")
 _RECENT_S = 30
 _NAMED_MAX = 12
 _LOW_DISK_BYTES = (32 << 20, 1 << 30)
-"""Bounds on the low-space threshold, a tenth of the disk. The alert rule has the same bounds."""
+"""Lower and upper bound on the free space below which a disk counts as nearly full.
+
+Within these bounds, the threshold is a tenth of the disk. The alert rule uses the same values.
+"""
 
 
 @frozen
@@ -42,7 +45,7 @@ class KnownServer:
     no_quorum_us: int
     """Time for which the server has had no leader. It is 0 if it has one, or if this is unknown."""
     reachable: bool
-    """Whether the other servers can reach it, as far as is known."""
+    """Whether the other servers can reach this server, as far as the client knows."""
     home: bool
     """Whether this is the server that the client currently talks to."""
 
@@ -68,8 +71,10 @@ class ServerStatus:
     index: int | None
     """Index of the last log entry that the server has applied."""
     lag: int | None
-    """Number of committed entries that the server has not applied. For an unreachable server, the
-    number that it is not known to have.
+    """Number of committed entries that the server has not applied.
+
+    For an unreachable server, this counts the committed entries that it is not known to have
+    received.
     """
     seq: int | None
     """Seq of the last command that the server has applied."""
@@ -104,7 +109,7 @@ class KeyStatus:
 
     @property
     def clients_text(self) -> str:
-        """The first few clients as text, followed by the number of others."""
+        """Text that lists the first few clients, and says how many more there are."""
         more = len(self.clients) - _NAMED_MAX
         return ", ".join(self.clients[:_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
 
@@ -227,11 +232,11 @@ def keys_in_use(replies: Sequence[StatusReply]) -> tuple[KeyStatus, ...]:
 
 
 def _key_users(replies: Sequence[StatusReply]) -> list[tuple[bytes, KeyUser]]:
-    """Return (fingerprint, user) pairs for each client's recent keys, or else its last key.
+    """Return a (fingerprint, user) pair for each key that a client has used recently.
 
-    Servers may have seen a client at different times, and several clients may share a name or a
-    host. A server counts as a user only if it has been gone for so long that no server list
-    includes it.
+    For a client that has used no key recently, return the last key that it used. Servers may have
+    seen a client at different times, and several clients may share a name or a host. A server
+    counts as a user only if it has been gone for so long that no server list includes it.
     """
     listed = {info.node for reply in replies for info in reply.servers}
     listed |= {reply.node for reply in replies}
@@ -309,7 +314,8 @@ def size_text(size: int) -> str:
 
 
 def other_limits(newest: StatusReply, replies: Sequence[StatusReply]) -> tuple[str, ...]:
-    """Return a message, with both values, for each server whose limits differ from `newest`'s.
+    """Return a message for each server whose limits differ from those of `newest`, showing both
+    values.
 
     Servers of older releases report neither their clock nor their limits, and are skipped.
     """

@@ -427,7 +427,9 @@ class CommandStream:
     # --- Session expiry -----------------------------------------------------------------------
 
     def _drain(self) -> None:
-        """Remove the expired session's commands that are not in flight, since no reply can come."""
+        """Remove the expired session's commands that are not in flight, since they will never get a
+        reply.
+        """
         for number in range(self._cursor, self._next):
             if (command := self._window.get(number)) is not None:
                 self._leave_expired(command)
@@ -478,10 +480,11 @@ class OutcomeCall:
 
 
 class UnclaimedOutcomes:
-    """A bounded cache of outcomes whose callers gave up, and the calls that wait for them.
+    """A bounded cache of the outcomes of abandoned calls, and the calls that wait for such
+    outcomes.
 
-    The cluster drops a result once the client has received it. A client whose caller has already
-    gone must therefore remember the outcome itself. The oldest outcomes are evicted first.
+    The cluster drops a result once the client has received it. If the caller has given up by then,
+    the client must therefore remember the outcome itself. The oldest outcomes are evicted first.
     """
 
     def __init__(self, calls: OpenCalls, limits: Limits) -> None:

@@ -19,7 +19,9 @@ from distinv.errors import ConfigError
 NAME_BYTES_MAX = 40
 LOCATIONS_MAX = 16
 CLAIMS_BYTES_MAX = 200
-"""Maximum size of encoded claims, which are sent with each of their holder's datagrams."""
+"""Maximum size of the encoded claims. They are sent with every datagram from the credential's
+holder.
+"""
 CREDENTIAL_PREFIX = "distinv-credential:"
 _NOT_BASE64 = re.compile(r"[^\w-]")
 _NUMBERS = {name: number for number, name in enumerate(RIGHTS)}
@@ -77,7 +79,10 @@ class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
     """Fingerprint of the cluster key that the credential was created with."""
     ticket_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
-    """Fingerprint sent in datagrams instead of `key_print`. A key's credentials all share it."""
+    """Fingerprint that is sent in datagrams instead of `key_print`.
+
+    It is the same for all credentials that were created with one cluster key.
+    """
     ticket: Annotated[bytes, Meta(min_length=1, max_length=255)]
     """The claims, encrypted so that only servers can read them."""
     secret: Annotated[bytes, Meta(min_length=32, max_length=32)]
@@ -108,7 +113,7 @@ class RevokedName(NamedTuple):
 
 
 SEEN = b"seen"
-"""Reply to a revocation if the revoked name was used recently."""
+"""The server's reply to a revocation request if the revoked name was used recently."""
 
 
 def encode_revoked(revoked: Iterable[tuple[str, int, str]]) -> bytes:
@@ -248,7 +253,9 @@ def write_credential(credential: Credential) -> str:
 
 
 def is_credential(content: bytes) -> bool:
-    """Return whether data looks like a credential, even if damaged or in PowerShell's UTF-16."""
+    """Return whether the data looks like a credential, even if it is damaged or encoded in UTF-16
+    (as PowerShell writes it).
+    """
     return CREDENTIAL_PREFIX.encode() in content.replace(b"\0", b"")
 
 

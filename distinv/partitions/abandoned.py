@@ -35,7 +35,9 @@ class AbandonedOrders:
         self._newest: dict[int, int] = {}
         """Highest reservation id that a scan has found, by partition."""
         self._skip: dict[int, int] = {}
-        """Reservation id up to which no order has an open reservation, by partition."""
+        """For each partition, the reservation id up to which scans can skip, because no order has
+        an open reservation in that range.
+        """
 
     async def run(self) -> None:
         """Scan periodically until cancelled."""
@@ -53,7 +55,11 @@ class AbandonedOrders:
         self._reported &= attempts
 
     async def _open_attempts(self, number: int) -> list[Attempt]:
-        """Return a partition's open attempts, skipping known application reservations."""
+        """Return a partition's open attempts.
+
+        Reservations that are already known to belong to the application, and not to an order, are
+        skipped.
+        """
         requests = self._new_requests()
         await self._layout.check(requests, [number])
         rows = await open_reservations(requests, number, self._skip.get(number))
@@ -71,7 +77,9 @@ class AbandonedOrders:
         try:
             sold = await finish_reachable(self._new_requests(), attempt, down)
         except (Unavailable, OutcomeUnknown, PermissionDenied):
-            return  # Leave it to the next scan, or to a client that may sell at its location.
+            # Leave the order to the next scan, or to a client that has the right to sell at its
+            # location.
+            return
         except DistinvError as error:
             if attempt not in self._reported:
                 self._reported.add(attempt)

@@ -46,7 +46,10 @@ async def page_by_time(
         return prepared.read(await query_partition(requests, number, replace(limited, limit=limit)))
 
     async def read_first(number: int) -> Page[T]:
-        """Return the rows taken from a page. A partial page is queried again to get its cursor."""
+        """Return the rows that the merge takes from a partition's page.
+
+        If it takes only some of them, query those rows again to get the cursor that follows them.
+        """
         if taken[number] == len(pages[number]):
             return pages[number]
         rows: list[T] = []

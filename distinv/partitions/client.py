@@ -226,7 +226,9 @@ class PartitionedBackend(Backend):
         self.group: TaskGroup | None = None
         """Task group for watch queries and for the scan for abandoned orders."""
         self._abandoned: AbandonedOrders | None = None
-        """Started by the first multi-partition order, so that a read-only client never writes."""
+        """Scanner for abandoned orders. The first multi-partition order starts it, so that a
+        read-only client never writes.
+        """
         self._waiting: dict[anyio.Event, set[int]] = {}
         """The commands currently in `_check_before`, and the partitions of each."""
 
@@ -241,7 +243,8 @@ class PartitionedBackend(Backend):
             return all([await client.fence(each, deadline) for each in steps])
 
         async def fence() -> bool:
-            if key.startswith(routing.RESERVED):  # Looking up a generated key decides it.
+            # For a generated key, the lookup itself settles the outcome.
+            if key.startswith(routing.RESERVED):
                 return True
             return all((await gather(requests.numbers, fence_in)).values())
 

@@ -67,7 +67,9 @@ class FinishReport:
 @frozen
 class Attempt:
     order: str
-    """The primary's reference, `distinv:order:ID:MASK`, with a hex bit mask of the partitions."""
+    """The reference of the primary reservation, `distinv:order:ID:MASK`. MASK is a bit mask of the
+    partitions, in hex.
+    """
     numbers: tuple[int, ...]
     """The partition numbers in ascending order."""
     primary: int
@@ -75,9 +77,9 @@ class Attempt:
 
     @property
     def reference(self) -> str:
-        """The secondaries' reference.
+        """The reference of the secondary reservations.
 
-        It also serves as the key of an order that was sent without one.
+        It also serves as the key of an order that was sent without an idempotency key.
         """
         return f"{self.order}:{self.primary}"
 
@@ -110,9 +112,9 @@ async def finish(requests: Requests, attempt: Attempt) -> Accepted | None:
 
 
 async def decide(requests: Requests, attempt: Attempt) -> int | None:
-    """Release the primary if it is still open.
+    """Release the primary reservation if it is still open.
 
-    Return the seq at which it was fulfilled, or None.
+    Return the seq at which it was fulfilled, or None if it was not fulfilled.
     """
     number, prepared = attempt.numbers[0], query_builders.get_reservation(attempt.primary)
     try:
@@ -124,7 +126,7 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
     if primary.state in OPEN:
         try:
             await requests.send(number, Release(primary.id))
-        except ReservationClosed:  # The original caller ended it first.
+        except ReservationClosed:  # The original caller has already ended the reservation.
             primary = await requests.query(number, prepared)
     return primary.version if primary.state == "fulfilled" else None
 
@@ -132,7 +134,7 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
 async def apply_decision(
     requests: Requests, attempt: Attempt, sold_at: int | None
 ) -> Accepted | None:
-    """Fulfill or release the secondaries according to the result of `decide`."""
+    """Fulfill or release the secondary reservations according to the result of `decide`."""
     first, *others = attempt.numbers
 
     async def release(number: int) -> None:
@@ -148,7 +150,8 @@ async def apply_decision(
     about, key = decision.effects[0].about, next(keys, None)
 
     async def complete(number: int) -> Accepted:
-        # Extra reservations come from a caller that resumed after its step's key had expired.
+        # There can be extra reservations if a caller resumed after the idempotency key of its step
+        # had expired.
         found = await find(requests, number, reference=attempt.reference)
         if not found:
             raise lost_reservation(attempt, number)
@@ -169,9 +172,12 @@ async def fulfill(
     about: Metadata,
     key: str | None,
 ) -> Accepted:
-    """Fulfill a secondary of a sold attempt, unless another client has already done so."""
+    """Fulfill a secondary reservation of a sold attempt, unless another client has already done
+    so.
+    """
     with suppress(ReservationClosed):
-        # The key only lets this partition detect its reuse, so a key error must not stop the sale.
+        # The key is sent only so that this partition can detect later reuse of it. An error about
+        # the key must therefore not stop the sale.
         with suppress(IdempotencyKeyReused, TooManyKeys):
             return await requests.send(number, Fulfill(secondary, about), key=key)
         return await requests.send(number, Fulfill(secondary, about))

@@ -34,7 +34,10 @@ _PENDING = "pending:"
 _NO_ID = "each"
 """The `unit` of a layout record written by an older client, which stored no inventory id."""
 _WITNESS_S = 1.0
-"""Maximum wait for a second partition. One partition must be usable while the rest are down."""
+"""Maximum time to wait for a second partition to confirm the layout.
+
+It is short, because a partition must remain usable while all others are down.
+"""
 
 
 class Layout:
@@ -159,7 +162,7 @@ class Layout:
         return await requests.call(number, call)
 
     async def _find_witness(self, requests: Requests, only: Mapping[int, Item]) -> None:
-        """Compare the first record with other partitions' records.
+        """Compare the first layout record that was read with the records of the other partitions.
 
         Raises ConfigError if other partitions respond and all of them belong to a different
         inventory.
@@ -201,7 +204,9 @@ class Layout:
 
 
 async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bool:
-    """Return whether this partition proves that every partition once had a layout record."""
+    """Return whether the state of this partition proves that a layout record was written to every
+    partition.
+    """
     if record is None:
         return False
     if record.unit != _NO_ID and not _is_pending(record):

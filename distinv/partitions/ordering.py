@@ -117,14 +117,17 @@ class Order:
         return None
 
     async def _open(self) -> Attempt:
-        """Reserve the primary, or find the primary of an earlier call with the same key."""
+        """Make the primary reservation, or find the one that an earlier call with the same key
+        made.
+        """
         requests, (first, *others) = self._requests, self._numbers
         try:
             primary = await self._reserve(first, self._reference, "after-0")
             if primary.replayed:
                 primary = (await self._primaries(requests))[-1]
             if primary.state in ABORTED:
-                await finishing.finish(requests, self._attempt(primary))  # It may block stock.
+                # The aborted attempt may still hold stock.
+                await finishing.finish(requests, self._attempt(primary))
                 primary = await self._reserve(first, self._reference, f"after-{primary.id}")
         except InsufficientStock as short:
             _, more = await try_each(others, lambda n: precheck(requests, n, self._parts[n]))
@@ -169,14 +172,17 @@ class Order:
         return replace(sold, replayed=replayed)
 
     async def _clean_up(self) -> None:
-        """Look up the latest attempt, whose id may never have arrived, and try to end it."""
+        """Look up the latest attempt and try to end it.
+
+        The lookup is needed because the response with the attempt's id may have been lost.
+        """
         requests = self._requests.within(CLEAN_UP_S)
         with suppress(DistinvError):
             for last in (await self._primaries(requests))[-1:]:
                 await finishing.finish(requests, self._attempt(last))
 
     async def _prepare(self, attempt: Attempt, number: int) -> int:
-        """Reserve and commit a secondary, and return its id."""
+        """Make and commit a secondary reservation, and return its id."""
         held = await self._reserve(number, attempt.reference, "reserve")
         key = self._step_key(attempt.reference, "commit")
         await self._requests.send(number, Commit(held.id), key=key)
@@ -198,7 +204,7 @@ class Order:
                     sold = await finishing.apply_decision(requests, attempt, sold_at)
                 assert sold is not None
                 return replace(sold, replayed=not in_doubt)
-            with suppress(DistinvError):  # Any remaining secondaries are released later.
+            with suppress(DistinvError):  # Any remaining secondary reservations are released later.
                 await finishing.apply_decision(requests, attempt, None)
             if self._key is not None and isinstance(error, InsufficientStock):
                 # A concurrent call with the same key may have taken the units in a later attempt.
@@ -227,7 +233,9 @@ class Order:
 
     @contextmanager
     def _after_sale(self, attempt: Attempt) -> Iterator[None]:
-        """Convert errors to OutcomeUnknown, since others would imply that nothing was sold."""
+        """Convert errors to OutcomeUnknown, since any other error would imply that nothing was
+        sold.
+        """
         try:
             yield
         except DistinvError as error:

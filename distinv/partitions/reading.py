@@ -128,7 +128,8 @@ async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts)
 def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[Any, Any]:
     """Return the merged rows and the next cursor.
 
-    The result stops at the earliest page end, because rows beyond it may be missing.
+    The result stops where the first of the pages ends, because rows beyond that point may be
+    missing.
     """
     key = attrgetter(*order)
     end = min((page.next for page in pages if page.next is not None), default=None)
@@ -138,7 +139,7 @@ def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[An
 
 
 async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) -> q.Locations:
-    """Merge the locations.
+    """Merge the partitions' lists of locations.
 
     A location is listed only if it exists in every partition, and is sellable only if it is
     sellable in all of them.

@@ -47,7 +47,7 @@ async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Rej
         await layout.check(requests, requests.numbers)
         return await _resolve_explicit_key(requests, key)
     except OutcomeUnknown as error:
-        error.idempotency_key = key  # Report the caller's key rather than a step's.
+        error.idempotency_key = key  # Report the caller's key, not the key of an internal step.
         raise
 
 

@@ -19,7 +19,10 @@ from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol.outcomes import ReservationRow
 
 PARTITIONS_MAX = 64
-"""Maximum number of partitions. Each costs a client sockets and takes a bit in order references."""
+"""Maximum number of partitions.
+
+Each partition needs its own sockets in the client, and one bit in the reference of an order.
+"""
 RESERVED = "distinv:"
 """Prefix of the idempotency keys and reservation references that distinv reserves for itself."""
 LAYOUT_SKU = f"{RESERVED}partition"
@@ -78,7 +81,10 @@ def split(operations: Sequence[c.Operation], count: int) -> Parts:
 
 
 def partitions_of(target: d.Target, count: int) -> Sequence[int]:
-    """Return the partitions of a target. Raises InvalidRequest for a stocktake or a seq."""
+    """Return the partitions that hold `target`, an object that an operation refers to.
+
+    Raises InvalidRequest if the target is a stocktake or a seq.
+    """
     match target:
         case d.Stock() | d.ItemEntry():
             return (partition_number(target.sku, count),)

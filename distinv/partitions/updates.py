@@ -50,7 +50,10 @@ def share_key(key: str) -> str:
 
 
 async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[Accepted, str]:
-    """Apply the command, and return its outcome and its key, which is generated unless `given`."""
+    """Apply the command, and return its outcome and its idempotency key.
+
+    The key is `given`, or a generated key if `given` is None.
+    """
     key, numbers = given or token_hex(16), sorted(parts)
     last = numbers[-1]
 
@@ -72,7 +75,8 @@ async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[A
         if errors and not before:
             raise combine_errors(errors.values())
     done: dict[int, Accepted] = {}
-    for step in (before, numbers[:-1], [last]):  # Replay first, to detect a reused key.
+    # Resend the shares that were already applied first, to detect a reused key.
+    for step in (before, numbers[:-1], [last]):
         accepted, errors = await try_each([each for each in step if each not in done], send)
         done |= accepted
         if not errors:

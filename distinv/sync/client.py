@@ -52,13 +52,14 @@ class _Connection(Generic[Client]):
     portal: LoopThread | BlockingPortal
     client: Client
     is_borrowed: bool = False
-    """Whether the loop has another owner, which also closes the client."""
+    """Whether other code owns the event loop. If so, that code also closes the client."""
 
 
 class ThreadBackend(Backend, Generic[Client]):
-    """Backend that runs an asynchronous client in a thread, started on each process's first call.
+    """Backend that runs an asynchronous client in a thread.
 
-    Its methods block, and never suspend.
+    Each process starts its own thread on its first call. The backend's methods block, and never
+    suspend.
     """
 
     def __init__(self, make: Callable[[], Client], event_loop: str) -> None:
@@ -71,7 +72,9 @@ class ThreadBackend(Backend, Generic[Client]):
         self._event_loop = event_loop
         self._closed = False
         self.connections: dict[int, _Connection[Client]] = {}
-        """Running clients by process id, because threads do not survive a fork."""
+        """The running client of each process, by process id. Each process needs its own, because
+        threads do not survive a fork.
+        """
 
     def close(self) -> None:
         if sys.is_finalizing():
@@ -182,7 +185,9 @@ class Threaded(BlockingInventory, Generic[Client]):
 
 
 def in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
-    """Derive a blocking method that runs an asynchronous client's method in the loop."""
+    """Turn a method of the asynchronous client into a blocking method that runs it in the event
+    loop.
+    """
 
     def run(self: Threaded[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> Any:
         return self._backend.call(lambda entered: getattr(entered, name)(*args, **kwargs))
@@ -307,7 +312,7 @@ class LiveStock(live.LiveReads):
     def __init__(self, client: InventoryClient) -> None:
         self._backend = backend_of(client)
         self._running: dict[int, live.LiveStock] = {}
-        """Running copies by process id."""
+        """The running `LiveStock` of each process, by process id."""
 
     def _live(self) -> live.LiveStock:
         connection, process = self._backend.connection(), os.getpid()

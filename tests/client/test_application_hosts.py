@@ -169,7 +169,7 @@ async def test_open_and_aclose_work_from_different_tasks() -> None:
                 await other.aclose()
 
 
-def test_client_from_open_is_closed_when_its_loop_ends(anyio_backend: str) -> None:
+def test_manually_opened_client_is_closed_when_its_loop_ends(anyio_backend: str) -> None:
     shop = Shop()
     inventory = anyio.run(shop.client().open, backend=anyio_backend)
     assert shop.gate.left

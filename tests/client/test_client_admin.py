@@ -64,7 +64,7 @@ def test_retried_removal_succeeds_if_server_is_already_gone(what: str, reason: s
 
 
 @pytest.mark.parametrize("reason", ["not_leader", "overloaded"])
-def test_removal_of_unknown_server_fails_if_never_started(reason: str) -> None:
+def test_removing_unknown_server_fails_if_no_attempt_was_started(reason: str) -> None:
     admin = AdminCall("remove")
     admin.send()
     admin.reject(reason)

@@ -20,7 +20,7 @@ def test_client_connects_to_the_leader() -> None:
     assert [len(requests(server)) for server in world.servers] == [0, 1, 0]
 
 
-def test_no_leader_is_raised_at_the_deadline() -> None:
+def test_call_raises_no_leader_error_at_the_deadline() -> None:
     world = World(3)
     world.leader = None
     call = world.submit(b"a", seconds=2)
@@ -161,7 +161,7 @@ def test_leaderless_server_is_left_before_silence_timeout() -> None:
     assert world.now - began < 2 * world.timing.client_ping_us
 
 
-def test_client_returns_to_leader_when_follower_loses_it() -> None:
+def test_client_returns_to_leader_when_follower_becomes_leaderless() -> None:
     world = World(2)
     world.cut.add(world.servers[0].address)
     world.servers[1].intercept = serving(2)

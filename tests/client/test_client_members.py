@@ -96,7 +96,7 @@ def test_address_can_be_reused_by_a_new_server() -> None:
     assert world.log.effects == [b"0", b"a", b"b"]
 
 
-def test_current_servers_list_takes_precedence() -> None:
+def test_server_list_from_current_server_takes_precedence() -> None:
     """An isolated follower's stale list with the same ballot must not erase a new server."""
     world = World(3)
     world.answer(world.submit(b"0"))
@@ -115,7 +115,7 @@ def test_current_servers_list_takes_precedence() -> None:
     assert world.client.leader == NodeId(2)
 
 
-def test_only_reachable_follower_serves_reads_and_names_leader() -> None:
+def test_follower_serves_reads_when_no_other_server_is_reachable() -> None:
     world = World(3)
     world.servers[2].intercept = serving(3)
     for server in world.servers[:2]:

@@ -68,7 +68,7 @@ def test_client_leaves_isolated_follower_for_known_leader() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_leader_loss_is_believed_despite_old_server_list() -> None:
+def test_client_accepts_report_of_leader_loss_with_an_old_ballot() -> None:
     """The server lost a leader whose ballot is older than the latest that the client has seen."""
     world = World(2)
     world.answer(world.submit(b"0"))
@@ -112,7 +112,7 @@ def test_local_reads_continue_while_linearizable_reads_fail() -> None:
     assert all(isinstance(end.error, NoLeader) for end in world.answer(*strict))
 
 
-def test_full_window_of_linearizable_reads_allows_local_read() -> None:
+def test_backlog_of_linearizable_reads_does_not_block_local_read() -> None:
     """The leader has lost its quorum, but has not noticed yet."""
     world = World()
     world.answer(world.submit(b"0"))

@@ -21,7 +21,7 @@ def test_closed_port_triggers_failover_before_silence_timeout() -> None:
     assert world.log.effects == [b"a", b"b"]
 
 
-def test_silent_server_is_left_after_silence_timeout() -> None:
+def test_client_leaves_silent_server_after_silence_timeout() -> None:
     world = World(3)
     world.refusing = False
     world.answer(world.submit(b"a"))

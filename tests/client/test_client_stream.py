@@ -92,7 +92,7 @@ def test_late_rejection_of_old_attempt_causes_no_resend() -> None:
     assert numbers(world.servers[0])[1:] == [(2, 1, b"a"), (2, 2, b"a")]
 
 
-def test_gap_resends_from_lowest_unanswered_number() -> None:
+def test_stream_resends_from_first_unanswered_command_after_a_gap() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 

@@ -78,7 +78,7 @@ async def _elsewhere(call: Callable[[], Awaitable[Any]], backend: str) -> Any:
 
 
 @pytest.mark.parametrize("other", ["asyncio", "trio"])
-async def test_every_method_rejects_another_loop_before_sending(other: str) -> None:
+async def test_every_method_rejects_wrong_event_loop_before_sending(other: str) -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -91,7 +91,7 @@ async def test_every_method_rejects_another_loop_before_sending(other: str) -> N
         assert (await inventory.ship({"a": 1})).seq == before + 1
 
 
-async def test_import_file_rejects_another_loop(tmp_path: Path) -> None:
+async def test_import_file_rejects_wrong_event_loop(tmp_path: Path) -> None:
     (tmp_path / "delivery.csv").write_text("sku,quantity\na,5\n")
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
@@ -112,7 +112,7 @@ async def test_servers_and_warnings_can_be_read_from_any_thread() -> None:
         assert await anyio.to_thread.run_sync(lambda: inventory.warnings) == ()
 
 
-def test_later_loop_in_same_thread_is_rejected() -> None:
+def test_call_from_a_second_event_loop_in_same_thread_is_rejected() -> None:
     """One `asyncio.run` opens the client, and a second in the same thread tries to use it."""
     client = Shop().client()
 

@@ -73,7 +73,7 @@ async def lose(cluster: MemoryCluster, till: InventoryClient, units: int = 1) ->
     cluster.heal()
 
 
-async def test_retry_without_quorum_stays_unknown_until_its_receipt() -> None:
+async def test_outcome_stays_unknown_until_a_retry_returns_a_receipt() -> None:
     async with stocked(3) as (cluster, till):
         followers = await cluster.followers()
         for server in followers:
@@ -144,7 +144,7 @@ async def test_result_that_is_never_awaited_leaves_its_key_in_doubt() -> None:
         assert isinstance(await failure(cluster), NoServer)
 
 
-async def test_rejection_settles_a_key_but_empty_resolve_does_not() -> None:
+async def test_key_is_settled_by_a_rejection_but_not_by_none_from_resolve() -> None:
     async with stocked() as (cluster, till):
         await lose(cluster, till, 11)
         assert await till.resolve(KEY) is None
@@ -242,7 +242,7 @@ async def test_resolve_of_a_generated_key_stays_unknown_during_an_outage() -> No
         assert not attempts._TABLE.keys
 
 
-async def test_replayed_reservation_that_cannot_be_read_stays_unknown(
+async def test_outcome_stays_unknown_if_replayed_reservation_cannot_be_read(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def no_server(*arguments: object, **options: object) -> None:
@@ -256,7 +256,7 @@ async def test_replayed_reservation_that_cannot_be_read_stays_unknown(
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
-async def test_overloaded_retry_of_doubtful_key_stays_unknown(
+async def test_key_stays_in_doubt_if_retry_fails_with_overloaded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def full(*arguments: object) -> int:
@@ -278,7 +278,7 @@ def test_every_failure_except_config_error_becomes_unknown(kind: type[DistinvErr
     assert type(shop.end(shop.begin(KEY), kind())) is expected
 
 
-def test_unknown_outcome_omits_not_applied_from_its_cause() -> None:
+def test_unknown_outcome_message_never_says_not_applied() -> None:
     for cause in (TimedOut(), Unavailable(), NoServer("It was not applied. Open a new client.")):
         assert "not applied" not in str(attempts.still_unknown(KEY, cause))
     assert "Open a new client." in str(attempts.still_unknown(KEY, cause))
@@ -305,7 +305,7 @@ def test_keys_beyond_the_limit_stay_in_doubt(monkeypatch: pytest.MonkeyPatch) ->
     assert isinstance(shop.end(in_flight, NoServer()), NoServer)
 
 
-async def test_attempts_run_tracks_a_multi_step_command() -> None:
+async def test_multi_step_command_is_tracked_as_one_attempt() -> None:
     async def raising(error: BaseException) -> None:
         raise error
 

@@ -140,7 +140,9 @@ def test_missing_dependency_message_says_how_to_install_it() -> None:
 
 
 @pytest.mark.parametrize("late", [False, True])
-def test_floor_peer_responds(tmp_path: Path, late: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_echo_baseline_responds(
+    tmp_path: Path, late: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The leader would wait forever if it were probed before the followers bound their ports."""
 
     def start(server: Program, started: Callable[[Program], None] = Program.start) -> None:

@@ -12,7 +12,7 @@ from benchmarks.machine import cpu_us, family_cpu_us
 BUSY = "import time\nwhile time.process_time() < 0.3: pass\nprint(flush=True)\ninput()"
 
 
-def test_family_cpu_time_includes_running_and_exited_children() -> None:
+def test_process_tree_cpu_time_includes_running_and_exited_children() -> None:
     own, family = cpu_us(os.getpid()), family_cpu_us(os.getpid())
     with subprocess.Popen(
         [sys.executable, "-c", BUSY], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

@@ -121,7 +121,7 @@ def test_failing_part_does_not_stop_other_parts(
     assert "second measured" in shown
 
 
-def test_gap_timeline_buckets_responses() -> None:
+def test_gap_timeline_groups_responses_into_buckets() -> None:
     assert gap.steps([0.99, 1.0, 1.01, 1.12, 1.155], 1.0, 1.16) == [40, 0, 20]
 
 

@@ -124,7 +124,7 @@ async def test_settle_resends_keyed_command_after_unknown_outcome() -> None:
         await Scripted(UNKNOWN).settle(max_wait_s=-1.0, has_key=True)
 
 
-async def test_rerun_till_applies_order_once(
+async def test_order_is_applied_once_when_the_till_is_run_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def available(sku: str, receive: int, sell: int, reference: str | None) -> object:

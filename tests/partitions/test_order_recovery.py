@@ -89,7 +89,7 @@ async def test_retry_of_started_update_does_not_raise_unavailable(
             await shop.receive(ORDER, idempotency_key="new")
 
 
-async def test_primary_is_released_if_its_response_is_lost() -> None:
+async def test_primary_reservation_is_released_if_the_response_is_lost() -> None:
     async with stocked() as (shop, _):
         respond_at_deadline(shop, A, Reserve, lost=True)
         with pytest.raises(Unavailable):

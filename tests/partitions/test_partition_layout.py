@@ -61,7 +61,7 @@ async def test_only_one_of_two_concurrent_layouts_is_created() -> None:
     assert len(winners) == 1
 
 
-async def test_layout_check_keeps_command_order_and_needs_one_partition() -> None:
+async def test_layout_check_keeps_command_order_while_a_partition_is_down() -> None:
     called = []
     async with stocked() as (_, clusters), client_of(clusters) as till:
 

@@ -74,7 +74,7 @@ def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[
         *(pytest.param(n, marks=pytest.mark.sweep) for n in (1, 2, 3, 4, 7, 8)),
     ],
 )
-def test_killed_order_is_finished_by_another_process(
+def test_order_of_killed_process_is_finished_by_another_process(
     step: int, shop: sync.PartitionedClient, options: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     key, sold = f"order-{step}", step >= DECISION
@@ -88,7 +88,9 @@ def test_killed_order_is_finished_by_another_process(
     assert sorted(lines) == sorted(ORDER.items())
 
 
-def test_retry_continues_a_killed_order(shop: sync.PartitionedClient, options: list[str]) -> None:
+def test_retry_continues_the_order_of_a_killed_process(
+    shop: sync.PartitionedClient, options: list[str]
+) -> None:
     kill_after(DECISION - 1, "retried", shop, options)
     receipt = shop.ship(ORDER, reference="retried", idempotency_key="retried")
     assert [level.on_hand for level in receipt.levels] == [0, 0, 0]

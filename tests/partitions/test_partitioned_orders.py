@@ -46,7 +46,7 @@ async def test_unknown_outcome_in_one_partition_can_be_resolved() -> None:
         assert await shop.available(B) == 10 - sold
 
 
-async def test_order_with_key_is_sold_once_by_a_till_credential() -> None:
+async def test_client_with_till_credential_sells_order_with_key_once() -> None:
     key = new_key()
     credential = make_credential(key, make_claims("till", "till"))
     async with stocked(key=key) as (_, clusters), client_of(clusters, key=credential) as till:
@@ -95,7 +95,7 @@ async def test_order_aborted_by_finish_orders_starts_over(key: str | None) -> No
         assert await stock(shop) == SOLD
 
 
-async def test_finish_orders_completes_the_sale_after_losing_the_race() -> None:
+async def test_finish_orders_completes_a_sale_decided_just_before_the_abort() -> None:
     async with stocked() as (shop, _):
         before(shop, A, Fulfill, lambda: 1 / 0)  # The caller crashes before deciding.
         with pytest.raises(ZeroDivisionError):
@@ -140,14 +140,14 @@ async def test_cancelled_order_ends_its_reservations(kind: type, expected: objec
         assert await stock(shop) == expected
 
 
-async def test_key_reused_in_a_secondary_does_not_stop_the_sale() -> None:
+async def test_key_reuse_in_a_secondary_partition_does_not_stop_the_sale() -> None:
     async with stocked() as (shop, _):
         before(shop, C, Fulfill, lambda: shop.put_item(C, idempotency_key="k"))
         await shop.ship(ORDER, idempotency_key="k")
         assert await stock(shop) == SOLD
 
 
-async def test_finish_orders_raises_if_the_primary_is_lost() -> None:
+async def test_finish_orders_raises_if_the_primary_reservation_is_lost() -> None:
     async with stocked() as (shop, _):
         await shop.fulfill(await shop.reserve({A: 1}))  # This reuses the id, as after a restore.
         await shop.partition(B).reserve({B: 1}, reference=f"distinv:order:{'0' * 32}:3:1")
