@@ -7,8 +7,9 @@ that it reads. To the rest of the server, a serving relay looks like a leader.
    then creates the next one. A session's commands therefore first appear in order, and the session
    drops any later duplicates.
 2. *Terms.* A revocation, a key drop or a change of cluster settings ends the term. A batch takes
-   effect only in the term in which it was admitted. So no batch can follow a revocation that its
-   server had not seen, and a duplicate of a revocation has no effect.
+   effect only in the term in which its server accepted the commands. A batch therefore has no
+   effect if it follows a revocation that its server had not yet seen. A duplicate of a revocation
+   has no effect either.
 3. *A relay starts serving only when all of its own batches are applied.* Any command that is still
    waiting at that point is definitely not in the log, and its client is notified.
 4. *A linearizable read waits for a record that was created after the read arrived.* Every command
@@ -16,8 +17,9 @@ that it reads. To the rest of the server, a serving relay looks like a leader.
 5. *An entry is applied only once it is in the server's own journal.* Acknowledged commands
    therefore survive even if the service loses them.
 6. *A log that has lost records stops every server.* To detect a loss, a relay rereads its last
-   record after every reconnect, and each record states what its sender had read. A snapshot must
-   contain the store's last command and must not be from an earlier term.
+   record after every reconnect, and each record states how far its sender had read the log. A relay
+   accepts a snapshot only if it contains the last command in the relay's store and is not from an
+   earlier term.
 7. *A batch is abandoned only when no copy of it can still take effect:* either the service rejected
    the only copy as too large, or a later record has ended the batch's term.
 """
