@@ -30,9 +30,9 @@ from distinv.transport.resolve import is_loopback, resolve
 
 LOOPBACK_BROADCAST = "127.255.255.255"
 _LOCAL_BROADCAST = "255.255.255.255"
-"""The broadcast address to use if the system does not list its interfaces.
+"""Fallback broadcast address for systems that do not list their network interfaces.
 
-A datagram sent to this address goes out on only one interface.
+A datagram to this address is sent on only one interface.
 """
 _ANY = "0.0.0.0"
 """The wildcard address, which lets the system choose the interface."""

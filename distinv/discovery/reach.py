@@ -39,10 +39,10 @@ def reachability_problem(host: str) -> str:
     has = (
         f"the machine now has {', '.join(others)}"
         if others
-        else "the machine now has only loopback"
+        else "the machine now has only a loopback address"
     )
     return (
-        f"this machine has lost the address {host} that this process is bound to ({has}). The "
+        f"this process is bound to {host}, but the machine has lost that address ({has}). The "
         "process is unreachable until the address comes back. Give the machine a fixed address, "
         "or start without --bind"
     )
@@ -59,7 +59,10 @@ def _can_bind(host: str) -> bool:
 
 
 class ReachabilityCheck:
-    """Logs changes in reachability when a discovery polls it. Warnings repeat every minute."""
+    """Logs whether other machines can be reached. Each discovery calls `poll` regularly.
+
+    Only changes are logged, except that a warning is repeated every minute.
+    """
 
     def __init__(self, context: DiscoveryContext) -> None:
         self._host = context.address[0] if context.address is not None else "0.0.0.0"

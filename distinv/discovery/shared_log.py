@@ -27,7 +27,10 @@ _TIMEOUT_S = 10
 
 
 class LogDiscovery:
-    """Finds servers in a shared log. Keeps no connection, as there may be thousands of clients."""
+    """Finds servers by reading a shared log.
+
+    The connection is closed after each lookup, because there may be thousands of clients.
+    """
 
     def __init__(self, log: ChosenLog, context: DiscoveryContext) -> None:
         self._log = log

@@ -57,9 +57,10 @@ class StaticDiscovery:
         await anyio.lowlevel.checkpoint()
 
     async def refresh(self) -> None:
-        """Resolve the names again, and log a warning if other machines are unreachable.
+        """Resolve the server names again, and log a warning if other machines are unreachable.
 
-        The lookup is skipped if one has just been made, as happens at startup.
+        The names are not resolved if the last lookup was very recent, for example just after
+        startup.
         """
         if self._reach is not None:
             self._reach.poll()
@@ -146,7 +147,7 @@ async def open_dns(context: DiscoveryContext) -> StaticDiscovery:
     await discovery.look_up(_TIMEOUT_S)
     if context.loopback_only and not all(is_loopback(host) for host, _ in discovery.targets()):
         raise ConfigError(
-            f"{name} resolves to other machines: provide a cluster key (or --insecure)"
+            f"{name} resolves to a non-loopback address: provide a cluster key (or --insecure)"
         )
     return discovery
 

@@ -1,8 +1,8 @@
-"""Server components that behave differently on a shared log, apart from `Relay` itself.
+"""Variants of the server's components for use with a shared log. `Relay` has its own module.
 
-Other servers append concurrently, so a serving relay may not yet have applied every command that
-they have acknowledged. Wherever a leader could trust its own store, a relay waits for a read
-barrier.
+Several servers append to the log at once. A server may therefore not have applied a command that
+another server has already acknowledged. So where a leader would simply read its own store, these
+components first catch up with the log (a read barrier).
 """
 
 from __future__ import annotations
@@ -41,7 +41,11 @@ class _RelayClientHandler(ClientHandler):
     ) -> None:
         super().__init__(machine, partial(_check_size, check_command), limits, jobs, permissions)
         self._denied: dict[NodeId, tuple[int, int]] = {}
-        """Each client's most recently denied command, recorded once a read barrier has passed."""
+        """Maps each client to its last denied command, as (session, command number).
+
+        The entry is added once this server has caught up with the log, so that a retry of the
+        command gets a final decision.
+        """
 
     def drop_idle_clients(self, before: int) -> None:
         super().drop_idle_clients(before)
@@ -76,7 +80,10 @@ class _RelayControl(Control):
     _node: Relay
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
-        """Wait for a read barrier, since another server may have just changed a revocation."""
+        """Catch up with the log before handling an admin request.
+
+        Another server may have just revoked or reinstated a credential.
+        """
         relay, term = self._node, self._node.term
 
         def decide() -> None:
@@ -91,7 +98,10 @@ class _RelayControl(Control):
 
 class _RelayPeers(Peers):
     def _beacon_mark(self) -> bytes:
-        """Return a mark that other relays compare with their history to detect a copied log."""
+        """Return this server's position in its history, for inclusion in a beacon.
+
+        Other servers compare it with their own history to detect that the log was copied.
+        """
         return self.announcer.histories.mark()
 
     def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:

@@ -15,9 +15,9 @@ class FollowLog(LogRequest, frozen=True):
 
 
 class WatchSettings(LogRequest, frozen=True):
-    """Request to check the service's settings periodically and emit `SettingsChecked`.
+    """Asks the worker to check the log service's settings periodically.
 
-    Sent once.
+    This request is sent only once. The worker reports the results with `SettingsChecked`.
     """
 
 
@@ -28,12 +28,15 @@ class AppendRecord(LogRequest, frozen=True):
 
 
 class SaveSnapshot(LogRequest, frozen=True):
-    """Request to upload a snapshot of the store and trim the log. Results in `SnapshotSaved`."""
+    """Asks the worker to upload a snapshot of the store and then trim the log.
+
+    The worker responds with `SnapshotSaved`.
+    """
 
     after: SnapshotHead | None
-    """The latest known snapshot.
+    """The latest snapshot that this server knows of.
 
-    If another server has since saved a newer one, nothing is saved.
+    If the log already has a newer snapshot from another server, no snapshot is saved.
     """
 
 
@@ -58,7 +61,9 @@ class RecordsRead(LogEvent, frozen=True):
 
 
 class TailRead(LogEvent, frozen=True):
-    """The last records of the log, which this server cannot apply because it lacks earlier ones."""
+    """The last records of the log. The server cannot apply them, because it lacks earlier
+    records.
+    """
 
     records: Sequence[LogRecord]
 
@@ -88,7 +93,9 @@ class SnapshotSaved(LogEvent, frozen=True):
 
 
 class SnapshotDiffers(LogEvent, frozen=True):
-    """The log's snapshot was not installed, because its history conflicts with the store's."""
+    """The snapshot in the log was not installed, because it conflicts with this server's
+    history.
+    """
 
 
 class SignOff(LogEvent, frozen=True):

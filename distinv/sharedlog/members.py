@@ -15,9 +15,10 @@ class Member(NamedTuple):
     """Index that the server had read up to when it wrote its latest record."""
     seen_us: int
     clock_offset_us: int
-    """The server's `latest_us` minus the time on our monotonic clock.
+    """Offset of the peer's clock (its `latest_us`) from our monotonic clock.
 
-    This underestimates the true offset by the age of the record.
+    The value is slightly too low, because the peer's record was already some time old when we read
+    it.
     """
 
 
@@ -51,7 +52,10 @@ class Members:
         return time_us - member.seen_us < self.silence_us
 
     def known(self, time_us: int) -> list[Member]:
-        """Return the live peers, and recently silent peers whose addresses have not been reused."""
+        """Return the peers that are alive or were alive recently.
+
+        A silent peer is left out if a running server now has the same addresses.
+        """
         taken = [self.own_addresses, *[each.addresses for each in self.alive(time_us)]]
         return [
             each
@@ -63,8 +67,8 @@ class Members:
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
         """Return a lower bound on the current time, based on a majority of the servers' clocks.
 
-        At least two clocks are needed; without a peer the result is 0. `latest_us` is this server's
-        upper bound, as in an envelope.
+        Return 0 if no peer is alive, because at least two clocks are needed. `latest_us` is this
+        server's upper bound on the current time (see `Envelope.latest_us`).
         """
         alive = [each for each in self._members.values() if self.is_alive(each, time_us)]
         clocks = sorted([latest_us, *[now + each.clock_offset_us for each in alive]])

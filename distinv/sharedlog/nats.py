@@ -46,7 +46,7 @@ logger = logging.getLogger("distinv.sharedlog")
 
 _POLL_S = 0.5
 _MESSAGE_BYTES = VALUE_BYTES_MAX + HEADER_BYTES
-_RAISE_LIMIT = "larger commands are rejected; raise the limit to 1MB or more"
+_RAISE_LIMIT = "commands above this size are rejected; raise the limit to 1MB or more"
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _WRITER_SUBJECTS = "the subjects listed in docs/shared-log.md"
 _READER_SUBJECTS = (
@@ -65,10 +65,10 @@ _ACCOUNT_WITHOUT_JETSTREAM = 10039
 _NO_JETSTREAM = (NO_RESPONDERS, 10076)
 """Error codes for missing JetStream support. A server that is shutting down also returns them."""
 _CANNOT_CREATE = (10027, 10052, 10065, _NOT_CLUSTERED, 10113)
-"""Permanent errors when creating a stream.
+"""JetStream error codes which mean that a stream cannot be created, even with a retry.
 
-These are too many streams, invalid settings, overlapping subjects, no cluster and a missing
-max_bytes.
+The causes are: too many streams, invalid settings, overlapping subjects, no NATS cluster, and a
+missing max_bytes setting.
 """
 
 
@@ -229,9 +229,10 @@ class NatsLog:
         raise ValueTooLarge(text, limit - header_bytes)
 
     async def _poll(self, connection: Connection, index: int, deliver: Deliver) -> None:
-        """Follow the log by polling.
+        """Read new records by polling, without a JetStream consumer.
 
-        Permission to create a consumer would also let a reader change the servers' consumers.
+        Read-only users are not allowed to create consumers, because the same permission would let
+        them change the servers' consumers.
         """
         call, subject = f"STREAM.MSG.GET.{self._records}", f"{self._prefix}.records"
         while True:
@@ -249,10 +250,10 @@ class NatsLog:
             index = message["seq"] + 1
 
     async def _list(self, pattern: str) -> list[str]:
-        """Return the names of matching blobs.
+        """Return the names of the blobs that match `pattern`.
 
-        A deposed stream leader may still respond. To detect this, write a barrier message first and
-        check that the response includes it.
+        A former leader of the stream may respond with an outdated list. To detect this, the method
+        first writes a marker message, then checks that the response includes the marker.
         """
         connection = await self._connect()
         barrier = 0
@@ -339,9 +340,10 @@ class NatsLog:
         )
 
     async def _open(self, host: str, address: str) -> Connection:
-        """Log in, trying both orders of greeting and TLS handshake.
+        """Log in to a NATS server.
 
-        The order that last worked is tried first.
+        Some servers send their greeting before the TLS handshake, and others after it. This method
+        tries both orders, starting with the one that worked last time.
         """
         first = self._handshake_first
         try:

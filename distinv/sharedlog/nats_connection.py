@@ -51,7 +51,7 @@ class PayloadRejected(LogUnavailable):
 
 
 class WrongGreeting(LogUnavailable):
-    """The server may expect the greeting and the TLS handshake in the opposite order."""
+    """Login failed, possibly because the TLS handshake and the greeting were in the wrong order."""
 
 
 class _Client(Client):
@@ -108,7 +108,10 @@ class Connection:
         self._last_error: Exception | None = None
         self._inbox = self._client.new_inbox()
         self._last_large = ""
-        """Reply subject of the last request that was large enough to exceed a max_payload."""
+        """Reply subject of the most recent large request.
+
+        If NATS reports that max_payload was exceeded, this request is known to have been discarded.
+        """
         self._waiting: dict[str, asyncio.Future[Msg | None]] = {}
         self._reason = "the connection was lost"
         self._denied = False
@@ -119,9 +122,9 @@ class Connection:
 
     @property
     def max_payload(self) -> int:
-        """The lowest of the server, account and user limits.
+        """Maximum message size: the lowest of the limits for the server, the account and the user.
 
-        NATS does not always announce changes.
+        The value may be outdated, because NATS does not always announce a change.
         """
         announced = self._client.info.get("max_payload", 0)
         return (

@@ -40,9 +40,9 @@ async def sync_warnings(monitors: Sequence[str]) -> list[str]:
     results = await asyncio.gather(*map(_syncs_always, monitors))
     if all(syncs is None for syncs in results):
         return [
-            f"cannot check the NATS sync_interval, and with its default {_RISK}; set it to "
-            "'always', and list reachable monitoring ports in the URL, as in "
-            "?monitor=http://n1:8222"
+            f"cannot check the NATS sync_interval setting. With the default value, {_RISK}. Set "
+            "sync_interval to 'always'. To enable this check, add the monitoring ports to the "
+            "URL, as in ?monitor=http://n1:8222"
         ]
     return [
         f"NATS at {monitor} does not sync every write, so {_RISK}; set sync_interval to 'always'"

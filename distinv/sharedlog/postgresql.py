@@ -37,9 +37,9 @@ _IDLE_S = 1.0
 """Time without a notification after which a reader polls the tables."""
 _IDLE_CONNECTIONS_MAX = 2
 _INLINE_BYTES_MAX = 5_900
-"""Largest record that fits in its notification, which is limited to 8,000 bytes.
+"""Maximum size of a record that is sent inside its notification.
 
-See `_Appended`.
+PostgreSQL limits a notification to 8,000 bytes. See `_Appended`.
 """
 _LEADING_INDEX = re.compile(rb"[0-9]{1,18}")
 _TRIM_RECORDS = 2_000
@@ -328,7 +328,9 @@ class _Reader:
         return []
 
     async def _wait_for_announcement(self) -> None:
-        """Wait until a notification announces an unread record or the queue is full."""
+        """Wait for a notification about a new record. Also return if the notification queue is
+        full.
+        """
         notifications = self._connection.notifications
         with anyio.move_on_after(_IDLE_S):
             while len(notifications) != notifications.maxlen:

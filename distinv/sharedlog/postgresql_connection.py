@@ -26,7 +26,10 @@ from distinv.sharedlog.hosts import Hosts
 RESPONSE_TIMEOUT_S = 3.0
 """Timeout for a statement, after which the connection is abandoned."""
 _GREETING_S = 2.0
-"""Timeout for the first statement. It must be less than `hosts.CONNECT_S`, which includes it."""
+"""Timeout for the first statement on a connection.
+
+The statement counts toward `hosts.CONNECT_S`, so this value must be smaller.
+"""
 _POOLER_S = 1.0
 """Time after which a notification is assumed to have been dropped by a pooler."""
 _NOTIFICATIONS_MAX = 256
@@ -42,7 +45,7 @@ _ADVICE = {  # libpq provides no error code for a failed login.
         "check the user name, and the password in PGPASSWORD or ~/.pgpass"
     ),
     r'database ".*" does not exist': "create the database or correct the URL",
-    r"no such database": "use a database that is configured in the pooler",
+    r"no such database": "use a database that the connection pooler is configured for",
     r"unsupported startup parameter": "remove this option, which the pooler does not support",
     r'role ".*" (does not exist|is not permitted)': "use a role that is allowed to log in",
     r"pg_hba\.conf": "allow this host and user in pg_hba.conf",
@@ -92,7 +95,9 @@ class Connection:
         self.host = host
         self.address = address
         self.read_only = read_only
-        """Whether the caller only needs to read, regardless of the role's actual privileges."""
+        """Whether the connection is used only for reading. The database role may still allow
+        writes.
+        """
         self.notifications: deque[bytes] = deque(maxlen=_NOTIFICATIONS_MAX)
         self.is_pooled = False
         self.lost_session = False
@@ -111,10 +116,12 @@ class Connection:
             raise self._lost(error) from None
 
     async def greet(self, allow_standby: bool) -> None:
-        """Check that the host is writable or suitable for a reader, or raise LogUnavailable.
+        """Check that the host is usable, or raise LogUnavailable.
 
-        The information sent at login is not trusted, because a pooler invents the process id and
-        may report a host as a standby long after its promotion.
+        A writer needs a writable host. A reader may use a standby only if `allow_standby` is set.
+
+        This method queries the host instead of trusting the information sent at login. A connection
+        pooler makes up the process id, and may report a promoted host as a standby for a long time.
         """
         try:
             with anyio.fail_after(_GREETING_S):
@@ -206,7 +213,10 @@ class Connection:
             advice = _GRANT_READING if self.read_only else _GRANT_WRITING
             raise ConfigError(f"{self.host}: {text}; {advice}")
         if code == _NO_SUCH_STATEMENT:
-            self.lost_session, text = True, "a pooler has replaced the session"
+            self.lost_session, text = (
+                True,
+                "a connection pooler has moved this connection to another database session",
+            )
         if code == _LOCK_NOT_AVAILABLE:
             text = "an earlier write has not finished; it may be waiting for a synchronous standby"
         raise LogUnavailable(f"{self.host}: {text}")
@@ -226,9 +236,10 @@ class Connector:
         self._keep_sessions: set[tuple[Host, str]] = set()
 
     async def connect(self) -> Connection:
-        """Connect to a host.
+        """Connect to one of the hosts.
 
-        A pooler that shares sessions causes ConfigError before any SET is sent.
+        Raises ConfigError if the host is a connection pooler that shares sessions. This check
+        happens before any SET statement is sent.
         """
         connection = await self.hosts.connect(self._connect_to_host)
         endpoint = connection.host, connection.address
@@ -248,7 +259,10 @@ class Connector:
             self._keep_sessions.discard((connection.host, connection.address))
 
     async def _check_pooler(self, connection: Connection) -> None:
-        """Detect session sharing, under which an idle client receives no notifications."""
+        """Raise ConfigError if a connection pooler shares sessions between clients.
+
+        Behind such a pooler, an idle client receives no notifications.
+        """
         host, channel = connection.host, _random_name()
         log_in = partial(self._log_in, address=connection.address)
         with closing(await Hosts([host]).connect(log_in)) as other:
@@ -259,8 +273,9 @@ class Connector:
         await connection.script(f"UNLISTEN {channel}")
         if not connection.notifications:
             raise ConfigError(
-                f"{host} is a pooler that shares sessions between clients; connect directly, or "
-                "use its session mode (pool_mode = session in PgBouncer)"
+                f"{host} is a connection pooler that shares sessions between clients; connect "
+                "directly to PostgreSQL, or switch the pooler to session mode (pool_mode = "
+                "session in PgBouncer)"
             )
         connection.notifications.clear()
 

@@ -45,11 +45,14 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
     cluster_name: Text
     cluster_id: Number
     restored: bool = False
-    """Whether the log starts from a snapshot rather than from `first_entry`."""
+    """Whether the log was restored from a snapshot. Otherwise it starts with `first_entry`."""
 
     @property
     def voters(self) -> VoterSet:
-        """An empty voter set, which marks a journal or store as belonging to a shared log."""
+        """The voter set, which is always empty.
+
+        The empty set shows that a journal or store belongs to a shared log.
+        """
         return VoterSet(self.cluster_name, self.cluster_id, ())
 
     def first_entry(self) -> Entry:
@@ -83,9 +86,9 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True):
     """Sequence number among the sender's records. A resent record keeps its number."""
     read_index: Number
     read_hash: Hash
-    """Hash of the sender's last entry.
+    """Hash of the entry at `read_index` in the sender's log.
 
-    A reader with a different hash there has seen a different log.
+    If a reader has a different hash at that index, the two servers have read different logs.
     """
     earliest_us: Number
     latest_us: Number
@@ -97,10 +100,11 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True):
     """Term in which the commands were admitted. They have no effect in a later term."""
     batch: bytes = b""
     ends_term: bool = False
-    """Whether this record ends the term, because its batch changes which commands are admitted.
+    """Whether this record ends the current term.
 
-    This applies to a revocation, a key drop or a change of cluster settings. On a record without a
-    batch, it means that the sender has abandoned its previous record.
+    A batch ends the term if it revokes credentials, drops a key or changes the cluster settings,
+    because these change which commands are allowed. A record without a batch ends the term to
+    cancel the sender's previous record.
     """
     stops: bool = False
     """Whether this is the sender's last record before it stops."""
@@ -151,9 +155,9 @@ def _body(data: bytes) -> bytes:
 def entry_of(
     record: LogRecord, envelope: Envelope | None, previous: Position, time_us: int, term: int
 ) -> Entry:
-    """Convert a record to an entry.
+    """Convert a record of the shared log to the entry that follows `previous`.
 
-    `time_us` and `term` are the values in effect after `previous`.
+    `time_us` and `term` are the log's time and term after the previous entry.
     """
     batch = b""
     if envelope is not None:
@@ -171,10 +175,11 @@ def is_source(record: LogRecord, position: Position) -> bool:
 
 
 def _fingerprint(record: LogRecord) -> int:
-    """Return a fingerprint of the record, to be used as the node id in its entry's ballot.
+    """Return a fingerprint of the record.
 
-    Journals, stores and snapshots all keep the ballot, and so preserve the fingerprint. Ballots
-    must increase along the log, so the record's index forms the high bits.
+    The fingerprint is stored in the ballot of the record's entry, in place of a node id. Journals,
+    stores and snapshots all keep the ballot, so they keep the fingerprint too. The high bits are
+    the record's index, because ballots must increase along the log.
     """
     checksum = crc32(record.payload, crc32(b"%d" % record.time_us))
     return record.number << _CHECKSUM_BITS | checksum % (1 << _CHECKSUM_BITS)

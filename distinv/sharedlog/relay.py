@@ -58,13 +58,16 @@ from distinv.wire.messages import Join, LogStatus, ServerInfo
 from distinv.wire.shared_limits import encode_limits
 
 _BALLOT = Ballot(1, 0)
-"""The ballot that every relay reports to clients, so that no relay outranks another."""
+"""The ballot reported to clients. All relays use the same one, so clients treat them as equals."""
 _BACKLOG_ENTRIES = 256
 """Number of unapplied entries at which the reader pauses."""
 _RECORD_BYTES = 200
 """Approximate storage used by a record in the service, excluding its batch."""
 _SMALL_BATCH_BYTES = 1_000
-"""Batches up to this size are never assumed to be too large, even if they fail repeatedly."""
+"""Size up to which a batch is considered small.
+
+If a small batch fails repeatedly, the relay does not assume that its size is the cause.
+"""
 _RECOVERY_ADVICE = (
     "This server has stopped, and its data directory holds every command that it acknowledged. "
     "Check that the URL points to the right log. If it does, create a new log from the most "
@@ -84,7 +87,7 @@ class LogSettings:
 
 @define
 class _Pending:
-    """This relay's record that has not yet been read back."""
+    """A record that this relay is appending and has not yet seen in the log."""
 
     number: int
     term: int
@@ -132,9 +135,10 @@ class Relay(Sequencer):
         self._reads: list[int] = []
         self._pending: _Pending | None = None
         self._batch_bytes_max = records.BATCH_BYTES_MAX
-        """Batch size limit.
+        """Maximum size of a batch.
 
-        It is lowered after an oversized batch, until the next settings check.
+        The limit is lowered when a batch turns out to be too large. It is restored the next time
+        the log service's settings are checked.
         """
         self._large_batch_failed = False
         self._number = 0
@@ -149,9 +153,9 @@ class Relay(Sequencer):
         self._following = False
         self._connected = False
         self._working_since: int | None = None
-        """Start of the current period in which every record was read back promptly, or None."""
+        """Time since which the log has worked without delays, or None if it is not working."""
         self._serve_from = 0
-        """Index of the entry that must be applied before the relay starts serving."""
+        """The relay starts serving only after it has applied the entry with this index."""
         self._stopping = False
         self._lost = ""
 
@@ -188,7 +192,7 @@ class Relay(Sequencer):
     def check(self) -> None:
         assert self.applied <= self.durability.durable_index <= self.commit == self.log.last_index
         assert self.serving or not (self._queue or self._reads), (
-            "requests are queued while not serving"
+            "the relay is not serving, so it must have no queued requests"
         )
 
     # --- interface for the rest of the server -----------------------------------------------------
@@ -205,7 +209,11 @@ class Relay(Sequencer):
 
     @property
     def may_change_settings(self) -> bool:
-        """Whether this relay has had time to see all its peers, and they all share its limits."""
+        """Whether this relay may change the cluster settings.
+
+        The relay must have run long enough to see all its peers, and every peer must have the same
+        limits as the relay.
+        """
         since, others = self._working_since, self.members.alive(self.time_us)
         if since is None or self.now - since < self.members.silence_us:
             return False
@@ -242,12 +250,15 @@ class Relay(Sequencer):
         return next((each.name for each in senders if each.node == node), f"{node:016x}")
 
     def new_header(self) -> Header | None:
-        """Return the header for a new log, or None if this server has already read a log."""
+        """Return the header for a new log, or None if this server already belongs to a cluster."""
         return None if self.cluster_id else Header(self.cluster_name, self._sender.boot)
 
     @property
     def last_record(self) -> int:
-        """The index of the last record that was read. Record 1 follows the voter entry."""
+        """Index of the last record read from the shared log.
+
+        Record indexes differ from entry indexes: record 1 becomes the entry after the voter set.
+        """
         return self.commit and self.commit - self.log.voter_indexes[-1]
 
     @property
@@ -256,7 +267,7 @@ class Relay(Sequencer):
 
     @property
     def term(self) -> int:
-        """The current term. It exceeds the terms of any log from which the store was restored."""
+        """The current term. After a restore, the term is higher than any term in the old log."""
         return self.log.last.ballot.term + (self.last_record == 0)
 
     # --- serving ----------------------------------------------------------------------------------
@@ -302,7 +313,9 @@ class Relay(Sequencer):
             if self._lost:
                 raise self._lost_error()
             if self._working_since is not None:
-                self._on_problem("timed out waiting to read back an appended record")
+                self._on_problem(
+                    "appended a record, but timed out waiting for it to appear in the log"
+                )
         if self.serving and self.stalled:
             self.log_message(
                 "not accepting requests until a stalled disk write finishes", "warning"
@@ -329,9 +342,9 @@ class Relay(Sequencer):
             self.emit(events.ReadFailed((event.request_id,), "no_leader"))
 
     def _on_tick(self, event: events.Tick) -> None:
-        """Append a record because a timer is due.
+        """Append a record, so that a due timer can fire.
 
-        These appends are throttled, because the service's clock may reach the due time much later.
+        These appends are rate-limited, because the log service's clock may be far behind ours.
         """
         if self.time_us >= event.due_us or self._ticks.allows(event.due_us, self.now):
             self._announce_at = self.now
@@ -418,7 +431,8 @@ class Relay(Sequencer):
                 raise self._lost_error()
         elif event.number <= read:
             self._on_lost(
-                f"the log ended at record {event.number - 1}, although record {read} had been read"
+                f"this server had read up to record {read}, but the log later ended at record "
+                f"{event.number - 1}"
             )
 
     def _on_append_failed(self, event: log_events.AppendFailed) -> None:
@@ -469,9 +483,10 @@ class Relay(Sequencer):
         self._maybe_serve()
 
     def _fence(self, pending: _Pending) -> None:
-        """Abandon a batch that may still arrive, by ending its term.
+        """Cancel a batch that may still reach the log, by ending the current term.
 
-        Its clients are notified when the relay serves again (rule 3).
+        The clients that sent the batch's commands are notified when the relay resumes serving (rule
+        3).
         """
         self._working_since = None
         self._stop_serving()
@@ -495,9 +510,9 @@ class Relay(Sequencer):
             )
         if self.cluster_id not in (0, header.cluster_id):
             raise LogLost(
-                f"{label} is not the log that this server read before. If the log was restored "
-                "or recovered, start the server with an empty data directory. Otherwise the old "
-                f"log has been lost. {_RECOVERY_ADVICE}"
+                f"{label} is a different log from the one that this server used before. If the "
+                "log was restored or recovered, start the server with an empty data directory. "
+                f"Otherwise the old log has been lost. {_RECOVERY_ADVICE}"
             )
         if not self.cluster_id:
             self.cluster_id = header.cluster_id
@@ -564,7 +579,9 @@ class Relay(Sequencer):
         if envelope.lost:
             self._on_alarm(envelope)
         if envelope.read_index > log.last_index or (own and own.hash != envelope.read_hash):
-            self._on_lost(f"entry {envelope.read_index}, which {sender.name} has read, is missing")
+            self._on_lost(
+                f"{sender.name} has read entry {envelope.read_index}, but that entry is now missing"
+            )
             return
         entry = records.entry_of(record, envelope, log.last, log.last_time_us, term)
         self._add(entry)
@@ -611,7 +628,10 @@ class Relay(Sequencer):
         self._bytes_since_snapshot += len(entry.payload)
 
     def _on_lost(self, evidence: str) -> None:
-        """Append an alarm record and then stop, since peers may be unable to detect the loss."""
+        """Handle a log that has lost records: append a warning for the other servers, then stop.
+
+        The other servers may be unable to detect the loss themselves.
+        """
         self._lost, self.problem = evidence, f"the log has lost records: {evidence}"
         self.log_message(f"{self.problem}; notifying the other servers, then stopping", "error")
         self._working_since = None

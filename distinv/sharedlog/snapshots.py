@@ -58,9 +58,10 @@ class Upload:
         self._offset += len(data)
 
     async def publish(self) -> bool:
-        """Write the head after the last chunk, and return whether the snapshot is complete.
+        """Finish the upload by writing the snapshot's head. Return whether the snapshot is
+        complete.
 
-        If the service has lost a chunk, the remaining blobs are removed.
+        If the log service has lost a chunk, delete the rest of the snapshot and return False.
         """
         log, name = self._log, chunk_name(self.head, "head")
         if await _has_all(log, self._chunks):
@@ -73,9 +74,9 @@ class Upload:
 
 
 async def _has_all(log: SharedLog, names: list[str]) -> bool:
-    """Return whether all the blobs exist.
+    """Return whether all the named blobs exist.
 
-    The listing may be stale, so `get` confirms any absence.
+    The list from `names` may be outdated, so a blob that is not listed is looked up with `get`.
     """
     listed = set(await log.names())
     for name in names:

@@ -24,9 +24,9 @@ from distinv.sharedlog.relay import Relay
 T = TypeVar("T")
 
 _TAIL_RECORDS = 256
-"""Number of records at the end of the log to search for an alarm record.
+"""Number of records at the end of the log that are searched for a report of data loss.
 
-An alarm stops every server that reads it, so few records follow it.
+Such a report stops every server that reads it, so few records can follow it.
 """
 
 
@@ -53,7 +53,10 @@ class _StopReading(Exception):
 
 
 async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecord]:
-    """Return the untrimmed records from `first` to at least `last`, waiting until `last` exists."""
+    """Return the records from `first` to `last`, and possibly some later ones.
+
+    Wait until record `last` exists. Records that have been trimmed are left out.
+    """
     found: list[LogRecord] = []
 
     async def keep(delivered: Sequence[LogRecord]) -> None:
@@ -160,9 +163,9 @@ class LogWorker:
             return f"record {wanted} is missing, and no snapshot covers it. {advice}"
         if head.position.ballot.term < self._relay.log.last.ballot.term:
             self._host.on_log_event(events.SnapshotDiffers())
-            return "the log's snapshot lacks a revocation or a change of cluster settings"
+            return "the snapshot in the log is missing a credential revocation or a settings change"
         if head.size_bytes > self._limits.snapshot_bytes_max:
-            return "the log's snapshot exceeds Limits.snapshot_bytes_max"
+            return "the snapshot in the log is larger than Limits.snapshot_bytes_max"
         while not self._relay.may_fetch_snapshot:
             await self._host.sleep(self._timing.tick_us)
         begun, offset = self._sink.resume() or (None, 0)
@@ -182,7 +185,11 @@ class LogWorker:
         return "the log's snapshot cannot be used" if self._relay.needs_snapshot else ""
 
     async def _wait_for_snapshot(self, problem: str, unusable: SnapshotHead | None) -> None:
-        """Wait for a usable snapshot, and check for an alarm in case the peers have stopped."""
+        """Wait for a usable snapshot.
+
+        Also read the end of the log, because the other servers may have reported data loss there
+        and stopped.
+        """
         log = self._log
         if await snapshots.latest(log, self._relay.cluster_id) != unusable:
             return  # The snapshot has been replaced.
@@ -213,7 +220,7 @@ class LogWorker:
         number = head.position.index - head.voters_index
         if not records.is_source((await read_range(log, number, number))[0], head.position):
             return events.SnapshotSaved(
-                None, "the log no longer contains the snapshot's last record"
+                None, "the last record included in the snapshot is no longer in the log"
             )
         if not await upload.publish():
             return events.SnapshotSaved(None, "some of the snapshot's chunks are missing")
@@ -226,7 +233,7 @@ class LogWorker:
     async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
         """Retry `call` until it succeeds.
 
-        Starting a new snapshot would orphan this one's chunks.
+        Giving up and starting a new snapshot would leave unused chunks in the log.
         """
         while True:
             with suppress(LogUnavailable):

@@ -72,7 +72,7 @@ class BaseRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
     time_us: int
     """Timestamp of the entry at `position`."""
     voters_index: int
-    """Index of the committed voter set in effect at `position`; at most `position.index`."""
+    """Index of the last committed voter set at or before `position`."""
     voters_ballot: Ballot
     voters: VoterSet
 

@@ -76,7 +76,10 @@ _not_zero = re.compile(rb"[^\0]")
 
 
 class OpeningRecord(msgspec.Struct, frozen=True, array_like=True, tag=100):
-    """The journal's state at the start of a segment. The promise is in the record head."""
+    """The first record of a segment, which repeats the journal's state at that point.
+
+    The promised ballot is not a field here, because every record's header contains it.
+    """
 
     previous_hash: bytes
     """Hash of the previous write."""
@@ -86,7 +89,7 @@ class OpeningRecord(msgspec.Struct, frozen=True, array_like=True, tag=100):
     cluster_name: str | None
     birth: BootstrapRecord
     base: BaseRecord | None = None
-    """Always None in format version 1, which had no base."""
+    """The latest `BaseRecord`, if any. Always None in format version 1."""
 
 
 StoredRecord: TypeAlias = Record | OpeningRecord
@@ -157,14 +160,19 @@ def check_file_head(data: bytes, segment: int) -> int:
         is_valid = crc32(magic + version.to_bytes(4, "big")) == checksum
         if magic == _MAGIC and is_valid and version not in _VERSIONS_READ:
             raise UnknownVersionError(version)
-    raise DamagedError(0, f"the file is not segment {segment}, or its size has changed")
+    raise DamagedError(
+        0, f"the file header does not match the segment number {segment} or the file's size"
+    )
 
 
 # --- records ----------------------------------------------------------------------------------
 
 
 def encode_record(record: StoredRecord, promised: Ballot) -> bytes:
-    """Encode a record and its head. `promised` is the promise in effect after the record."""
+    """Encode a record, including its header.
+
+    `promised` is the highest ballot that the server has promised once the record is applied.
+    """
     body = _encoder.encode(record)
     head = _RECORD_HEAD.pack(len(body), promised.term, promised.node)
     return _CHECKSUM.pack(crc32(body, crc32(head))) + head + body
@@ -247,13 +255,16 @@ def record_offset(start_sector: int, offset: int) -> int:
 
 
 def sectors_spanned(file_offset: int, size_bytes: int) -> tuple[int, int]:
-    """Return the half-open range of sectors that `size_bytes` of records at this offset occupy."""
+    """Return the sectors that hold `size_bytes` of record data starting at `file_offset`.
+
+    The result is (first sector, last sector + 1).
+    """
     first, rest = divmod(file_offset, SECTOR_BYTES)
     return first, first - (-(rest - SECTOR_HEAD_BYTES + size_bytes) // SECTOR_ROOM_BYTES)
 
 
 def extract(data: bytes, file_offset: int, size_bytes: int) -> bytes:
-    """Return `size_bytes` of record data from this offset in `data`, skipping sector heads."""
+    """Return `size_bytes` of record data starting at `file_offset`, without the sector headers."""
     at, rest = file_offset, size_bytes
     chunks = []
     while rest > 0:

@@ -63,9 +63,9 @@ class Locations:
         return self.part(0, len(self))
 
     def within(self, start: int, stop: int, max_bytes: int) -> int:
-        """Return the end of the longest nonempty prefix of `start:stop` that fits in `max_bytes`.
+        """Return the largest `end` such that the entries `start:end` fit in `max_bytes`.
 
-        The first entry is included even if it is larger.
+        The result is at most `stop`. The first entry is always included, even if it is too large.
         """
         end, rest = start, max_bytes
         while end < stop and (end == start or self._sizes[end] <= rest):
@@ -93,7 +93,7 @@ class _Plan:
     last: Position
     node: int | None
     kept: int
-    """Index of the last entry kept from disk. Later entries are in `added`."""
+    """Index of the last existing entry that the commit keeps. New entries are in `added`."""
     added: list[Position] = field(factory=list)
 
     def take(self, record: Record) -> None:
@@ -125,7 +125,8 @@ class _Plan:
             return
         if position.index <= present.index:
             raise InconsistentRecordError(
-                f"the new base {position.index} is not above the current base {present.index}"
+                f"the log already starts after index {present.index}, so its start cannot move "
+                f"to index {position.index}"
             )
         self.base = record
         if position.index < self.origin.index:
@@ -162,11 +163,15 @@ def _position_after(last: Position, entry: Entry) -> Position:
 
 @define
 class JournalState:
-    """The journal's state after a write. The log holds the entries after the base, up to `last`."""
+    """The journal's state after a write. The log starts after `base` and ends at `last`."""
 
     base: BaseRecord | None = None
     origin: Position = ORIGIN
-    """Position before the first known entry: the base, except during a scan (see `opened`)."""
+    """Position just before the first known entry.
+
+    This is normally the position of `base`. It can differ while the journal is being scanned (see
+    `opened`).
+    """
     last: Position = ORIGIN
     promised: Ballot = NO_BALLOT
     node: int | None = None
@@ -175,19 +180,20 @@ class JournalState:
     locations: Locations = field(factory=Locations)
     """Locations of the entries, starting with entry `origin.index + 1`."""
     starts: list[tuple[int, int]] = field(factory=list)
-    """Segments that the journal could start with, as ascending (segment, preceding index) pairs.
+    """The segments from which the log can be rebuilt, oldest first.
 
-    A segment is omitted if the log was later truncated to before its start, because the log cannot
-    be rebuilt from that segment alone. Segments before the first pair are no longer needed.
+    Each item is (segment number, index of the last entry before that segment). A segment is removed
+    from this list if the log is truncated to a point before the segment's start. Segments older
+    than the first item are no longer needed.
     """
 
     @classmethod
     def opened(cls, opening: OpeningRecord, promised: Ballot) -> JournalState:
-        """Return the state at the start of the oldest segment.
+        """Return the journal's state at the start of the oldest segment.
 
-        Entries between the opening's base and the segment's first entry may be missing, either
-        because a later base discarded them or because they are lost. At the end of the scan,
-        `is_anchored` shows which is the case.
+        Some entries from earlier segments may be missing at this point. Either a later compaction
+        discarded them, or they are lost. When the scan has finished, `is_anchored` is False if they
+        are lost.
         """
         return cls(
             base=opening.base,
@@ -201,7 +207,7 @@ class JournalState:
 
     @property
     def is_anchored(self) -> bool:
-        """Whether every entry after the base is known."""
+        """Whether the log is complete, with no entries missing at its beginning."""
         return self.origin == position_of(self.base)
 
     def opening(self, previous_hash: bytes) -> OpeningRecord:
@@ -211,7 +217,7 @@ class JournalState:
         )
 
     def begin(self, segment: int) -> None:
-        """Record that the following records are stored in `segment`."""
+        """Note that later records will be stored in `segment`."""
         self.starts.append((segment, self.last.index))
         self._forget_starts()
 
@@ -260,7 +266,7 @@ class JournalState:
         self._forget_starts()
 
     def _forget_starts(self) -> None:
-        """Drop the `starts` that a truncation has invalidated or the base has made obsolete."""
+        """Remove the items of `starts` that are outdated after a truncation or compaction."""
         starts, end, base = self.starts, self.last.index, position_of(self.base).index
         while starts[-1][1] > end:
             starts.pop()
@@ -269,5 +275,7 @@ class JournalState:
 
 
 def position_of(base: BaseRecord | None) -> Position:
-    """Return the position before the first entry of a log with this base."""
+    """Return the position that the log starts after: `base.position`, or `ORIGIN` without a
+    base.
+    """
     return ORIGIN if base is None else base.position

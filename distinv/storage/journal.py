@@ -82,7 +82,7 @@ class Journal:
     """The error message for all further calls, or empty while the journal is usable."""
     _lock: int | None = field(init=False, default=None)
     _helpers: ThreadPoolExecutor | None = field(init=False, default=None)
-    """Two background threads, so that zero-filling and unlinking never wait for each other.
+    """Two background threads: one can zero-fill a new segment while the other deletes old ones.
 
     Zero-filling a segment takes as long as a hundred commits.
     """
@@ -214,13 +214,13 @@ class Journal:
             else:
                 self._check_lock()
             segment = self._segment
-            assert segment is not None, "a usable journal has a segment"
+            assert segment is not None, "the journal is usable, so a segment must be open"
             if self.files.identity(str(segment.path)) != segment.identity:
                 raise file_moved(segment.path)
 
     def _check_lock(self) -> None:
         """Raise StorageError if the lock file was removed or replaced, which defeats the lock."""
-        assert self._lock is not None, "a usable journal holds the lock"
+        assert self._lock is not None, "the journal is usable, so it must hold the directory lock"
         path = self.data_dir / LOCK_FILE
         if self.files.identity(str(path)) != self.files.identity(self._lock):
             raise file_moved(path)
@@ -260,9 +260,12 @@ class Journal:
         return chunks
 
     def _segment_for(self, records_bytes: int) -> tuple[Segment, bytes]:
-        """Return a segment with space for the records, and any opening record to write first."""
+        """Return a segment that has room for the records, and the bytes to write before them.
+
+        Those bytes are the opening record if the segment is still empty. Otherwise they are empty.
+        """
         segment = self._segment
-        assert segment is not None, "a usable journal has a segment"
+        assert segment is not None, "the journal is usable, so a segment must be open"
         if self._is_opened and sectors_of(records_bytes) <= segment.sectors_left:
             return segment, b""
         opening = encode_record(self._state.opening(self._last_hash), self._state.promised)
@@ -309,7 +312,7 @@ class Journal:
             )
 
     def _drop_obsolete_segments(self) -> None:
-        """Start unlinking the segments that the base has made obsolete."""
+        """Start deleting the segments that contain only compacted entries."""
         if self._state.base is None or self._dropping is not None or self._helpers is None:
             return
         oldest, _ = self._state.starts[0]
@@ -320,7 +323,10 @@ class Journal:
             self._oldest = oldest
 
     def _collect_drop_result(self) -> None:
-        """Collect a finished unlink job. If it failed, its OSError fails this commit."""
+        """Check whether the background deletion of segments has finished.
+
+        If the deletion failed, raise its OSError, which makes the current commit fail.
+        """
         if self._dropping is not None and self._dropping.done():
             self._dropping.result()
             self._dropping = None

@@ -91,7 +91,7 @@ class _Image:
         return self.part(index, index)[0].position if is_there else None
 
     def entries_after(self, position: Position) -> list[Entry]:
-        """Return the entries after `position`, or an empty list if it is not in this log."""
+        """Return the entries after `position`, or an empty list if the log lacks that position."""
         if self.position(position.index) != position:
             return []
         return self.part(position.index + 1, self.last.index)
@@ -138,7 +138,7 @@ class MemoryStorage:
         )
 
     def stage(self, records: Sequence[Record]) -> int:
-        """Begin a commit, and return the ticket to pass to `make_durable`."""
+        """Begin a commit, and return a number that identifies it to `make_durable`."""
         self._check_usable()
         records = tuple(records)
         try:
@@ -219,7 +219,9 @@ class MemoryStorage:
         """
         at = index - self.base_index - 1
         if at < 0:
-            raise IndexError(f"entry {index} is not above the base {self.base_index}")
+            raise IndexError(
+                f"entry {index} is not in the log, which starts after index {self.base_index}"
+            )
         entry = self._durable.entries[at]
         if entry.payload:
             corrupted = replace(

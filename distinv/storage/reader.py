@@ -27,7 +27,10 @@ from distinv.storage.index import Locations
 from distinv.storage.segments import segment_path
 
 _GAP_BYTES = 64 << 10
-"""Reading this many unneeded bytes costs about as much as another system call and a seek."""
+"""Largest gap between two entries that are still fetched with a single read.
+
+Reading this many extra bytes costs about as much as another system call and a seek.
+"""
 
 
 def read_entries(files: Files, directory: Path, first: int, locations: Locations) -> list[Entry]:
@@ -45,7 +48,10 @@ def read_entries(files: Files, directory: Path, first: int, locations: Locations
 
 
 def _end_of_run(locations: Locations, start: int) -> int:
-    """Return the end of the run of entries that lie close together in one file."""
+    """Find the entries from `start` onward that are close enough together for a single read.
+
+    Return the position in `locations` just after the last of them.
+    """
     at = start + 1
     while at < len(locations) and locations.segment(at) == locations.segment(start):
         end_of_previous = locations.file_offset(at - 1) + locations.size_bytes(at - 1)

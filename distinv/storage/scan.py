@@ -64,13 +64,19 @@ class Scan:
     segment: int = 0
     """The segment in which to continue writing, or 0 if there is none."""
     sector: int = 1
-    """The sector after the last written one, or the end of the segment if its format is old."""
+    """The sector at which to continue writing.
+
+    If the segment has an old format, this is the end of the segment, so nothing is appended to it.
+    """
     is_opened: bool = False
     """Whether the current segment has a complete write."""
     unused: int = 0
-    """The last segment, if it is preallocated in the current format and unused; otherwise 0."""
+    """Number of the last segment if that segment is still empty and can be used, or else 0.
+
+    An empty segment can be used only if it has the current format.
+    """
     torn: TornWrite | None = None
-    """The latest torn write after the last complete one."""
+    """The most recent incomplete write, unless a complete write follows it."""
 
 
 def scan(files: Files, directory: Path) -> Scan:
@@ -97,7 +103,7 @@ def _beginning_missing(directory: Path, oldest: int, what: str) -> CorruptLog:
 
 
 class _WrongStartError(Exception):
-    """The scan hit an inconsistency that may be due to starting at the wrong segment."""
+    """The scan found an inconsistency, possibly because it started at the wrong segment."""
 
 
 @define
@@ -130,7 +136,9 @@ class _Scanner:
         return self.found
 
     def check_beginning(self) -> None:
-        """Raise CorruptLog unless all missing entries were discarded by the base."""
+        """Raise CorruptLog if entries are missing at the start of the log and were not
+        compacted.
+        """
         state, found = self.found.state, self.found
         if self.oldest > 1 and not found.last_number:
             what = "all of its records"
@@ -159,7 +167,7 @@ class _Scanner:
     def read_at(self, data: bytes, sector: int) -> int:
         """Process the write that starts at `sector`, and return the number of sectors consumed."""
         head = read_sector_head(data, sector)
-        assert head is not None, "the caller skips zero sectors"
+        assert head is not None, "the caller must skip sectors that are all zeros"
         self.check_head(head, sector)
         write = read_write(data, sector, head) if head.part == 0 else None
         if write is None:
@@ -170,7 +178,7 @@ class _Scanner:
         return write.sectors
 
     def check_head(self, head: SectorHead, sector: int) -> None:
-        """Raise DamagedError unless this sector may follow the writes that were read so far."""
+        """Raise DamagedError if the sector's header is inconsistent with the writes read so far."""
         found = self.found
         if head.previous != found.last_number and not self.follows_what_was_dropped():
             raise DamagedError(
@@ -183,7 +191,7 @@ class _Scanner:
             raise DamagedError(sector, f"a sector of write {head.number} is out of order")
 
     def follows_what_was_dropped(self) -> bool:
-        """Return whether the preceding writes may have been in segments that were unlinked."""
+        """Return whether earlier writes may be missing because old segments were deleted."""
         return self.oldest > 1 and not self.found.last_number
 
     def take(self, write: StoredWrite, sector: int) -> None:
@@ -229,7 +237,8 @@ class _Scanner:
         )
         if not fits:
             raise self.inconsistency_error(
-                sector, "the opening record does not match the previous segment"
+                sector,
+                "the first record of this segment does not match the end of the previous segment",
             )
         found.state.begin(self.segment)
         return record.previous_hash
@@ -257,7 +266,10 @@ class _Scanner:
             file_offset = record_offset(sector, item.offset)
             state.apply(record, end, self.segment, file_offset, item.size_bytes)
             if item.promised != state.promised:
-                raise DamagedError(sector, "a record's head does not match the current promise")
+                raise DamagedError(
+                    sector,
+                    "the ballot in a record's header is not the ballot that was last promised",
+                )
 
     def position_at(self, index: int) -> Position:
         locations = self.found.state.locations

@@ -14,7 +14,7 @@ from distinv.storage.format import SECTOR_BYTES, encode_file_head
 _NAME = re.compile(r"(\d{10})\.segment")
 _UNFINISHED = "next.unfinished"
 SEGMENT_BYTES_MAX = 1 << 32
-"""The in-memory index stores offsets within a segment in 32 bits."""
+"""Maximum size of a segment. The in-memory index stores file offsets in 32 bits."""
 
 
 @define

@@ -36,9 +36,9 @@ class Tail:
     node: int | None
     """Id of the server that owns the journal."""
     error: Exception | None
-    """The error, if any, that may have prevented some entries from being read.
+    """The error that occurred while reading, if any. Some entries may then be missing.
 
-    A write that is still in progress can look like corruption.
+    The error need not mean corruption, because the server may be in the middle of a write.
     """
 
 

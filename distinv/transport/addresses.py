@@ -135,7 +135,7 @@ async def _check_reachable(servers: Sequence[Address], host: str) -> None:
     for (server_host, port), found in (await resolve_all(servers, _TIMEOUT_S)).items():
         if not isinstance(found, NameNotFound) and not all(is_loopback(each) for each, _ in found):
             raise ConfigError(
-                f"the server {server_host}:{port} is on another machine, but this server is "
-                f"bound to {host}: provide a cluster key (or --insecure), and do not bind a "
-                "loopback address"
+                f"the server {server_host}:{port} is on another machine and cannot be reached "
+                f"from the loopback address {host}: provide a cluster key (or --insecure), and "
+                "do not bind a loopback address"
             )

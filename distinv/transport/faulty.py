@@ -164,7 +164,9 @@ class FaultControlFile:
 
 
 def parse_steering(text: str, usual: FaultSettings) -> tuple[FaultSettings, Cuts]:
-    """Parse a fault control file into settings and cuts, with `usual` as the defaults.
+    """Parse a fault control file, and return the fault settings and the blocked addresses.
+
+    Settings that the file omits are taken from `usual`.
 
     Raises:
         ConfigError: The text is invalid.
@@ -251,7 +253,7 @@ class FaultyTransport:
         self._inner = inner
         self._settings = settings
         self._cuts = cuts
-        """Cuts made in this process. Those from the control file are in `_steering`."""
+        """Addresses blocked by code in this process. The control file's are kept in `_steering`."""
         self._steering = steering
         # Mix in the address, so that transports with the same seed do not drop the same datagrams.
         seed = settings.seed

@@ -39,7 +39,7 @@ class GroupSocket:
         self._interface = interface
         """Address of the only interface to join on, or empty for all interfaces."""
         self._own_hosts: Sequence[str] = (own[0],)
-        """The source addresses that our own looped-back datagrams may have."""
+        """This server's own IP addresses, used to recognize the datagrams that it sent itself."""
         self._buffer = bytearray(_DATAGRAM_BYTES_MAX)
         self._view = memoryview(self._buffer)
         self._reader = SocketReader(bound, self._drain)

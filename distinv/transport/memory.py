@@ -66,7 +66,9 @@ class MemoryNetwork:
         return (host, port)
 
     def connects(self, one: Address, other: Address) -> bool:
-        """Return whether group datagrams from `one` reach `other`."""
+        """Return whether multicast datagrams from the address `one` can reach the address
+        `other`.
+        """
         return True
 
     def _carry_to_group(self, source: Address, group: Address, data: bytes) -> None:

@@ -30,7 +30,10 @@ class ReplySources:
 
     def __init__(self) -> None:
         self.by_peer: dict[Address, Ancillary] = {}
-        """Ancillary data for `sendmsg`, by peer. For other peers the kernel chooses the source."""
+        """Maps each peer to the `sendmsg` ancillary data that sets the source address of replies.
+
+        If a peer is not listed, the kernel chooses the source address.
+        """
         self._known: dict[bytes, Ancillary] = {}
 
     def note(self, peer: Address, received: Ancillary) -> None:

@@ -14,14 +14,20 @@ from distinv.wire.shared_limits import Limit
 
 
 class OpenCommand(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Open a session. Its id is `unique_session_id`, or `session_id` before protocol 3."""
+    """Opens a session.
+
+    The session's id is computed by `unique_session_id`. Protocols 1 and 2 use `session_id` instead.
+    """
 
     nonce: int
     name: str
 
 
 class SessionCommand(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Command `number` of a session. It takes effect once, directly after `number - 1`."""
+    """A client command, numbered within its session.
+
+    Each command takes effect once, and the commands of a session take effect in order without gaps.
+    """
 
     session: int
     number: int
@@ -90,13 +96,20 @@ _HASH_BITS = 20
 
 
 def unique_session_id(index: int, entry_hash: bytes, offset: int) -> int:
-    """Return a session id that a forked history is unlikely to issue at the same index."""
+    """Return a session id derived from the log entry that opens the session.
+
+    The id includes part of the entry's hash. Two copies of a cluster that have diverged are
+    therefore unlikely to issue the same id.
+    """
     salt = (int.from_bytes(entry_hash[:4], "big") + offset) % (1 << _HASH_BITS)
     return _UNIQUE | (index << _HASH_BITS) % _UNIQUE | salt
 
 
 def opened_at(session: int) -> int:
-    """Return the index of the entry that opened a session, for either form of id."""
+    """Return the index of the log entry that opened a session.
+
+    This works for ids from both `session_id` and `unique_session_id`.
+    """
     return (session - _UNIQUE) >> _HASH_BITS if session >= _UNIQUE else session >> OFFSET_BITS
 
 

@@ -137,7 +137,9 @@ class Endpoint:
         self._next_notice_at: OrderedDict[tuple[str, Address, bool], int] = OrderedDict()
         """Earliest time at which each warning may be repeated."""
         self._sender_auth: tuple[Seal, Claims | None] = seal, None
-        """The seal for replying to the current datagram, and the claims of its sender."""
+        """Details of the datagram being processed: the seal for replies, and the sender's
+        permissions.
+        """
 
     @property
     def unordered_bytes(self) -> int:
@@ -194,7 +196,10 @@ class Endpoint:
             return []
 
     def _find_untrusted(self, header: Header, sealed: bytes) -> Opener | None:
-        """Return the opener for a datagram that is not sealed with the primary key, or None."""
+        """Find a way to decrypt a datagram that does not use our primary key.
+
+        Return None if none of our keys matches.
+        """
         for other in self._others:
             if header.fingerprint == other.fingerprint:
                 return Opener(other, other, 0, header.sender, None)
@@ -292,7 +297,9 @@ class Endpoint:
         ]
 
     def _match_peer_seal(self, peer: Peer) -> None:
-        """Use the peer's seal for replies until the peer has shown that it has our primary key."""
+        """Reply with the key that the peer just used, unless the peer is known to have our primary
+        key.
+        """
         if peer.seal is not self._seal:
             peer.seal = self._sender_auth[0]
 
@@ -354,7 +361,9 @@ class Endpoint:
     def _unordered_only(
         self, chunks: Sequence[Chunk], header: Header, address: Address, *, known: bool = False
     ) -> list[Incoming]:
-        """Return only the unordered messages of a datagram, marked as not fresh."""
+        """Return the datagram's unordered messages with `fresh` set to False. Ignore other
+        chunks.
+        """
         foreign = self._is_foreign(header)
         known = known and not foreign
         cluster_id, (seal, claims) = header.cluster_id, self._sender_auth
@@ -425,9 +434,10 @@ class Endpoint:
     def _take_wrong_key_untrusted(
         self, data: bytes, header: Header, address: Address, now: int
     ) -> list[Incoming]:
-        """Handle a WRONG_KEY datagram, without ever replying to it.
+        """Handle a WRONG_KEY datagram. No reply is ever sent.
 
-        It must echo our boot id, which only the recipients of our datagrams know.
+        The datagram is accepted only if it contains our boot id. That shows that its sender has
+        received a datagram from us.
         """
         _CLEAR.open_untrusted(0, 0, data[:HEADER_BYTES], data[HEADER_BYTES:])
         asked = header.receiver_boot == self._boot
@@ -435,8 +445,8 @@ class Endpoint:
             raise BadDatagram("wrong key unasked")
         if header.fingerprint == self._seal.key_print:
             detail = (
-                "the peer has the right cluster key, but its release does not support "
-                "credentials: upgrade it"
+                "the peer has the right cluster key, but is too old to support credentials: "
+                "upgrade it"
             )
             self._notice("version_mismatch", address, detail, now)
         else:
@@ -502,8 +512,9 @@ class Endpoint:
     def send_to(self, address: Address, body: bytes, now: int, seal: Seal | None = None) -> None:
         """Send an unordered message to whichever process listens at `address`.
 
-        The message arrives with `fresh` unset, and with `known` set if the receiver has verified
-        this process. `seal` is the seal that the receiver was seen using, if any.
+        At the receiver, `Incoming.fresh` is False. `Incoming.known` is True if the receiver has
+        completed a handshake with this process. Pass `seal` if you know which key the receiver
+        uses.
         """
         chunk = self._unordered(body)
         if chunk is not None:
@@ -620,9 +631,9 @@ class Endpoint:
             detail = (
                 f"datagrams of {self._payload_bytes} bytes do not reach this peer, but small "
                 "ones do: the path MTU is probably below "
-                f"{self._payload_bytes + IP_AND_UDP_BYTES}. Falling back to "
-                f"{SMALL_PAYLOAD_BYTES} bytes, which is slower, until large ones get through. "
-                "Check the MTU of any tunnels on the path"
+                f"{self._payload_bytes + IP_AND_UDP_BYTES}. Using slower "
+                f"{SMALL_PAYLOAD_BYTES}-byte datagrams until large ones get through. Check the "
+                "MTU of any tunnels on the path"
             )
             self._notice("small_mtu", address, detail, now)
 

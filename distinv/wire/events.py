@@ -20,23 +20,24 @@ class Incoming(msgspec.Struct, frozen=True, gc=False):
     address: Address
     body: bytes
     fresh: bool
-    """Whether the message is known to be neither a replay nor a reply to an earlier process.
+    """Whether the message is known to be new and meant for this run of the process.
 
-    If False, only Discover, Beacon, IdentityProbe, IdentityConflict and the inter-cluster messages
-    of `distinv.server.dissolving` are accepted.
+    If False, the message may be a replay, or a reply to an earlier run. In that case only Discover,
+    Beacon, IdentityProbe, IdentityConflict and the inter-cluster messages of
+    `distinv.server.dissolving` are accepted.
     """
     foreign: bool
-    """Whether the sender is in another cluster, which restricts the messages accepted.
+    """Whether the sender belongs to another cluster.
 
-    Only Beacon and the inter-cluster messages are accepted from such a sender.
+    If so, only Beacon and the inter-cluster messages are accepted.
     """
     cluster_id: int
     """The sender's cluster id, or 0 if it has none yet."""
     known: bool = True
-    """Whether the message comes from the peer's verified process and is not a replay.
+    """Whether the sender has completed a handshake with us and the message is not a replay.
 
-    True for every fresh message. Also true for a message that names no receiver and is therefore
-    not fresh, which is how IP multicast messages are accepted.
+    This is always True if `fresh` is True. It can also be True for an IP multicast message, which
+    is never fresh because it names no receiver.
     """
     seal: Seal | None = None
     """The seal to use for a reply to `address`."""
@@ -53,12 +54,17 @@ class LinkReset:
 
     peer: NodeId
     reason: str
-    """One of restarted, forgotten, idle, evicted, queue_full, refused."""
+    """Reason for the reset: "restarted", "forgotten", "idle", "evicted", "queue_full" or
+    "refused".
+    """
 
 
 @frozen
 class PeerSeen:
-    """`peer` was verified at `address`, on first contact or after a restart or address change."""
+    """A handshake has confirmed that `peer` is at `address`.
+
+    This event is emitted on first contact, and after the peer restarts or changes its address.
+    """
 
     peer: NodeId
     address: Address
@@ -69,11 +75,13 @@ class Notice:
     """A warning for the operator, repeated at most once per `Timing.notice_us`."""
 
     kind: str
-    """One of wrong_key, version_mismatch, foreign_cluster, same_id, small_mtu."""
+    """Type of warning: "wrong_key", "version_mismatch", "foreign_cluster", "same_id" or
+    "small_mtu".
+    """
     address: Address
     detail: str
     rejected: bool = False
-    """True if the peer rejected our datagram, and False if we only received one from the peer."""
+    """Whether the peer rejected a datagram from us. If False, we found the problem ourselves."""
 
 
 @frozen
@@ -86,7 +94,7 @@ class DuplicateSeen:
 
     address: Address
     seal: Seal
-    """The seal that the sender used, which may be the only one that it has."""
+    """The seal to use for a reply. The sender used this seal and may not have any other key."""
 
 
 EndpointEvent: TypeAlias = LinkReset | PeerSeen | Notice | DuplicateSeen

@@ -30,7 +30,11 @@ Two processes use the newest version that both support, and cannot communicate i
 "Versions" in docs/protocol.md lists the changes in each version.
 """
 WRONG_KEY = 1
-"""Flag that marks an empty, unencrypted datagram sent to report the sender's key fingerprint."""
+"""Header flag for reporting a key mismatch.
+
+A datagram with this flag is empty and unencrypted. Its header gives the fingerprint of the sender's
+key.
+"""
 DATAGRAM_BYTES_MAX = 65_535
 """Upper bound on the size of a UDP datagram."""
 RANGES_MAX = 32
@@ -64,7 +68,10 @@ def encode_header(header: Header) -> bytes:
 encode_plain_header: Callable[[bytes, int, int, int, int, int], bytes] = partial(
     _HEADER.pack, MAGIC, VERSION, 0
 )
-"""Fast path for the common header without flags. Takes the fields that follow `flags`."""
+"""Encode a header that has no flags. This is a fast path for the most common case.
+
+The arguments are the header fields after `flags`.
+"""
 
 
 def version_untrusted(data: bytes) -> int:
@@ -118,7 +125,7 @@ class Unordered(msgspec.Struct, frozen=True, gc=False):
 
 @final
 class Data(msgspec.Struct, frozen=True, gc=False):
-    """Segment `seq` of a link's stream; see `link`."""
+    """One numbered segment of a link's byte stream. See the `link` module."""
 
     epoch: int
     seq: int
@@ -142,7 +149,10 @@ class Announce(msgspec.Struct, frozen=True, gc=False):
 
 
 class Hello(msgspec.Struct, frozen=True, gc=False):
-    """A challenge and response that prove that the sender is alive; see `handshake`."""
+    """A handshake message. It carries a new challenge and may answer the receiver's challenge.
+
+    See the `handshake` module.
+    """
 
     challenge: int
     echo: int
@@ -152,7 +162,7 @@ class Hello(msgspec.Struct, frozen=True, gc=False):
 
 
 class RejectStream(msgspec.Struct, frozen=True, gc=False):
-    """Tells the sender to start a new epoch, because the stream of this epoch is unreadable."""
+    """Tells the peer that its stream is unreadable, so it must start a new stream (a new epoch)."""
 
     epoch: int
 
@@ -210,7 +220,10 @@ def encode_reject_stream(epoch: int) -> bytes:
 
 
 def padded(body: bytes, size: int) -> bytes:
-    """Pad `body` to `size` with a segment that lies beyond any window, so receivers ignore it."""
+    """Pad `body` to `size` bytes.
+
+    The padding is a Data chunk with a sequence number so high that receivers ignore it.
+    """
     return body + encode_data(0, (1 << 64) - 1, bytes(size - len(body) - DATA_BYTES))
 
 
@@ -230,9 +243,10 @@ def packed(chunks: Sequence[bytes], room_bytes: int) -> list[bytes]:
 
 
 def room_after(chunks: Sequence[bytes], room: int, room_bytes: int) -> int:
-    """Return the free space in the last datagram body after `chunks` have been packed.
+    """Return the number of bytes left in the last datagram after packing `chunks`.
 
-    The first body starts with `room` bytes free, and each later one with `room_bytes`.
+    The first datagram starts with `room` free bytes. Each further datagram starts with
+    `room_bytes`.
     """
     for chunk in chunks:
         room = (room if len(chunk) <= room else room_bytes) - len(chunk)

@@ -36,7 +36,7 @@ class HandshakeResult(Enum):
     RESTARTED = auto()
     """A new process has replaced the previously verified one."""
     FORGOTTEN = auto()
-    """The verified process has dropped its state for us."""
+    """The peer is still the same process, but it has forgotten about us."""
     MISMATCH = auto()
     """The process passed the challenge, but has no protocol version in common with us."""
     DUPLICATE = auto()
@@ -51,25 +51,25 @@ class Handshake:
     ) -> None:
         self._protocols = speaks
         self.boot = 0
-        """Boot id of the peer's verified process, or 0 if there is none."""
+        """Boot id of the peer process that completed the handshake, or 0 if none has."""
         self.protocol = 0
         """The newest protocol version that both sides support."""
         self._random = random
         self._replay_window = replay_window
         self.seen = ReplayWindow(replay_window)
-        """Replay window for datagrams from `boot`."""
+        """Detects replayed datagrams from the peer's current process."""
         self._current_challenge = 0
-        """The challenge that `boot` echoed when it was adopted."""
+        """The challenge that the peer's current process answered during the handshake."""
         self._next_challenge = self._new_challenge()
-        """The challenge to send to any other process."""
+        """The challenge for the next handshake with a new process of this peer."""
         self._their_challenge = 0
         self._hello_counter = 0
         self._retired: tuple[int, ...] = ()
         self._incompatible: int | None = None
-        """Boot id of a process that has no protocol version in common with us.
+        """Boot id of a peer process that shares no protocol version with us.
 
-        We reply to its Hellos without requesting a reply. Neither side ever adopts the other, so
-        they would otherwise exchange Hellos forever.
+        A handshake with this process can never complete. We answer its Hellos without requesting a
+        reply, because otherwise both sides would exchange Hellos forever.
         """
 
     def is_newest(self, counter: int) -> bool:
@@ -86,16 +86,16 @@ class Handshake:
         return encode_hello(challenge, echo, wants_reply, self._protocols)
 
     def probe(self) -> bytes:
-        """Return a Hello chunk that makes the verified process reply without changing its state."""
+        """Return a Hello chunk that only requests a reply. It does not change the peer's state."""
         return encode_hello(self._current_challenge, self._their_challenge, True, self._protocols)
 
     def on_hello(
         self, hello: Hello, boot: int, counter: int, addressed_to_us: bool, *, silent: bool = False
     ) -> HandshakeResult:
-        """Process a Hello from the process `boot`.
+        """Handle a Hello from the peer process whose boot id is `boot`.
 
-        If that is the verified process, the caller has already checked for a replay. `silent` means
-        that the verified process has been silent for too long to be still alive.
+        If `boot` is the peer's current process, the caller must already have checked for a replay.
+        Pass `silent=True` if the current process has sent nothing for so long that it must be dead.
         """
         if boot == self.boot:
             return self._on_known(hello, counter)

@@ -104,7 +104,7 @@ class ClusterSeal:
         self._ticket_print = _ticket_print(key)
         self._tickets = _ticket_cipher(key)
         self._holders: dict[bytes, Holder] = {}
-        """Cache of holders by ticket, oldest first."""
+        """Cache that maps each ticket to its decrypted contents. The oldest ticket comes first."""
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
         if fingerprint != self._ticket_print:
@@ -173,7 +173,10 @@ class CredentialSeal:
 
 
 KEYS_MAX = 4
-"""A rotation needs two keys; the other slots allow for rotations that were never finished."""
+"""Maximum number of cluster keys per server.
+
+A key rotation needs two. The rest leave room for keys left over from unfinished rotations.
+"""
 
 
 class Keyring:
@@ -182,7 +185,11 @@ class Keyring:
     def __init__(
         self, keys: Sequence[bytes], keep: Callable[[Sequence[bytes]], None] = lambda _: None
     ) -> None:
-        """`keep` persists the keys before they take effect. It may raise StorageError."""
+        """Create a keyring.
+
+        When the keys change, `keep` is called to save them before they take effect. `keep` may
+        raise StorageError.
+        """
         self.seals = [ClusterSeal(key) for key in keys]
         self._keep = keep
         self._offered: X25519PrivateKey | None = None
@@ -204,7 +211,10 @@ class Keyring:
         return self._offered.public_key().public_bytes_raw()
 
     def add_untrusted(self, box: bytes, dropped: Container[bytes] = ()) -> str:
-        """Add the key in `box` for decryption. Return an error message, or "" on success."""
+        """Decrypt a new cluster key from `box`, and start accepting datagrams that use it.
+
+        Return an error message, or "" on success.
+        """
         key = None if self._offered is None else _open_box(self._offered, box)
         if key is None:
             return "the new key could not be decrypted: run the command again"
@@ -230,7 +240,8 @@ class Keyring:
         """Stop accepting this key. Return an error message, or "" on success."""
         if self.seals[0].key_print == key_print:
             return (
-                f"the server still encrypts with the key {key_print.hex()}: use another one first"
+                f"the server still encrypts with the key {key_print.hex()}: switch to another "
+                "key first"
             )
         self._change([seal for seal in self.seals if seal.key_print != key_print])
         return ""

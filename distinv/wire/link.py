@@ -55,7 +55,7 @@ _TIMEOUT_DOUBLINGS_MAX = 10
 _WINDOW_STEP_DIVISOR = 16
 """Each ack restores 1/16 of the full window, so a halved window recovers after eight acks."""
 _MIN_SPLIT_DIVISOR = 4
-"""A segment is split to fill a datagram only if at least a quarter of a full segment fits."""
+"""A segment is split to fill up a datagram only if the free space is at least 1/4 of a segment."""
 
 
 NEVER = 1 << 62
@@ -77,9 +77,10 @@ class LinkContext:
     segment_bytes: int
     """Maximum payload size of a Data chunk."""
     next_epoch: Callable[[], int]
-    """Returns the next epoch number.
+    """Function that returns the next epoch number.
 
-    All peers share one counter, so an epoch is not reused even if a peer is forgotten and returns.
+    All peers share one counter. An epoch number is therefore never reused, even if a peer is
+    forgotten and later reconnects.
     """
     stats: Stats
     speaks: tuple[int, int] = PROTOCOL_VERSIONS
@@ -116,7 +117,9 @@ class LinkSender:
         self._retransmits: dict[int, None] = {}
         """Segments to retransmit, in the order in which they were requested."""
         self._retransmit_at = 0
-        """Earliest time of the next retransmission; we pause after resending a full window."""
+        """Earliest time for the next retransmission. The sender pauses after resending a full
+        window.
+        """
         self._announce = False
         self._probe_at = NEVER
         self._timeout_at = NEVER
@@ -299,7 +302,9 @@ class LinkSender:
         assert self._in_flight_bytes <= self._limits.link_window_bytes
         assert len(self._in_flight) <= self._limits.link_window_fragments
         assert all(self._base <= seq < self._next for seq in self._retransmits)
-        assert bool(self._in_flight) == (self._timeout_at < NEVER), "data in flight needs a timeout"
+        assert bool(self._in_flight) == (self._timeout_at < NEVER), (
+            "the retransmission timer must run exactly when data is in flight"
+        )
 
 
 class LinkReceiver:
@@ -313,7 +318,10 @@ class LinkReceiver:
         self._stats = context.stats
         self._order = Reordering[bytes](0, len, self._limits.link_reorder_bytes)
         self._recent_gaps: deque[tuple[int, int]] = deque()
-        """Recently detected gaps, as (segment, number of the datagram that revealed the gap)."""
+        """Segments recently found to be missing.
+
+        Each item is (sequence number, count of datagrams received when the gap was found).
+        """
         self._datagrams = 0
         self.ask_at = NEVER
         """Time at which to request the missing segments."""
@@ -354,7 +362,10 @@ class LinkReceiver:
             self._recent_gaps.clear()
 
     def on_announce(self, announce: Announce, now: int) -> None:
-        """Treat all announced segments that have not arrived as lost, since the sender is idle."""
+        """Handle an Announce chunk by marking every segment that has not arrived as lost.
+
+        The sender is idle, so no more segments are on their way.
+        """
         self.ack_at = now
         order = self._order
         known, end = order.known, order.next + self._limits.link_window_fragments
@@ -368,9 +379,10 @@ class LinkReceiver:
             self.ask_at = min(self.ask_at, ask_at)
 
     def end_datagram(self, now: int) -> None:
-        """Count a received datagram that carried data. The third one after a gap triggers a NAK.
+        """Count a received data datagram.
 
-        Call this only while there are gaps, that is, while `ask_at` is set.
+        A missing segment is requested (NAK) once three more datagrams have arrived. Call this
+        method only while segments are missing, that is, while `ask_at` is set.
         """
         self._datagrams += 1
         while self._recent_gaps and self._recent_gaps[0][1] + 3 <= self._datagrams:

@@ -1,7 +1,9 @@
-"""History marks, which record how far a server had applied the log when it replied.
+"""History marks. A mark identifies a point in a cluster's history.
 
-A restored cluster, or a copy of a shared log, continues from an earlier point and reuses the same
-indexes and seqs. The mark distinguishes the two histories.
+A server includes a mark in its replies to show how far it has applied the log. If a cluster is
+restored or a shared log is copied, the new history continues from an earlier point. It then reuses
+log indexes and sequence numbers of the old history. Marks make it possible to tell the two
+histories apart.
 """
 
 from __future__ import annotations
@@ -12,37 +14,42 @@ from typing import Annotated, NamedTuple, TypeAlias
 from msgspec import Meta
 
 MARKS_SINCE = 3
-"""First protocol version in which servers issue and check marks."""
+"""First protocol version that supports history marks."""
 HASH_PREFIX_BYTES = 8
 
 _LAYOUT = Struct(f">Q{HASH_PREFIX_BYTES}sQII")
 
 EncodedMark: TypeAlias = Annotated[bytes, Meta(max_length=_LAYOUT.size)]
-"""An encoded mark, or empty for none. Within one history, later marks compare greater."""
+"""A `Mark` as bytes, or empty if there is no mark.
+
+Marks from the same history sort in chronological order.
+"""
 
 
 class Mark(NamedTuple):
     log_index: int
     hash_prefix: bytes
-    """Prefix of the hash of the entry at `log_index`.
+    """The first bytes of the hash of the entry at `log_index`.
 
-    It identifies the history for as long as that entry remains in the log.
+    These bytes can identify the history only until that entry is compacted.
     """
     seq: int
     number: int
-    """Identifies the last ledger row, together with `seq`.
+    """Second part of the last ledger row's key; the first part is `seq`.
 
-    The expiries that follow a command are numbered from 1.
+    If reservations expire after a command, those expiries are numbered from 1.
     """
     checksum: int
-    """Checksum of the last ledger row, which identifies the history after log compaction."""
+    """Checksum of the last ledger row. It can identify the history even after the log is
+    compacted.
+    """
 
     def encode(self) -> bytes:
         return _LAYOUT.pack(*self)
 
 
 BEGINNING = bytes(_LAYOUT.size)
-"""The initial mark, which is part of every history."""
+"""The mark for the very start of a log. Every history contains it."""
 
 
 def decode_mark_untrusted(data: bytes) -> Mark | None:

@@ -58,12 +58,15 @@ class Beacon(_Message, frozen=True, tag=2):
     expect: Number
     """Number of servers that an uninitialized server waits for; 0 means as many as it finds."""
     blank_peers: Numbers
-    """Uninitialized peers that the sender has seen. Empty while it waits to join a cluster."""
+    """The uninitialized peers that the sender has seen. Empty if the sender is waiting to join."""
     oldest_protocol: Number = PROTOCOL_VERSIONS[0]
     newest_protocol: Number = PROTOCOL_VERSIONS[1]
     """Range of supported protocol versions; see `distinv.wire.frame.PROTOCOL_VERSIONS`."""
     role: Text = ""
-    """One of leader, follower, learner, candidate, blank; on a shared log, relay or waiting."""
+    """The sender's role: "leader", "follower", "learner", "candidate" or "blank" (uninitialized).
+
+    On a shared log, the role is "relay" or "waiting".
+    """
     commit: Number = 0
     """The sender's commit index."""
     no_quorum_us: Number = 0
@@ -71,13 +74,16 @@ class Beacon(_Message, frozen=True, tag=2):
     limits: Annotated[tuple[Limit, ...], _MANY] = ()
     """The sender's `SharedLimits` that differ from the defaults."""
     mark: EncodedMark = b""
-    """On a shared log, the mark up to which the sender has applied the log."""
+    """History mark that shows how far the sender has applied the log. Set only on a shared log."""
     forked: Number = 0
-    """The receiver's id, if this beacon is a reply to a server that has a different history."""
+    """Set to the receiver's id to tell the receiver that its history differs from the sender's."""
 
 
 class IdentityProbe(_Message, frozen=True, tag=3):
-    """An identity check. Any other process with the id `node` replies with `IdentityConflict`."""
+    """Checks whether the server id `node` is in use by another process.
+
+    Such a process replies with `IdentityConflict`.
+    """
 
     node: Number
     nonce: Number
@@ -97,7 +103,10 @@ class IdentityConflict(_Message, frozen=True, tag=4):
     boot: Number
     """The sender's boot id."""
     up_us: Number
-    """Time since the sender began to take part in the cluster, or 0 during its identity check."""
+    """How long the sender has been active in the cluster.
+
+    The value is 0 while the sender is still checking that its own id is unique.
+    """
 
 
 # --- duplicate cluster names (unordered, see `distinv.server.dissolving`) ---------------------
@@ -127,7 +136,9 @@ class ClusterDissolved(_Message, frozen=True, tag=9):
     cluster_name: Text
     cluster_id: Number
     successor: Number
-    """Id of the cluster of the same name that replaces it, or 0 if unknown."""
+    """Id of the cluster that replaces the dissolved one, or 0 if unknown. Both have the same
+    name.
+    """
 
 
 # --- bootstrap (ordered) ----------------------------------------------------------------------
@@ -145,7 +156,7 @@ class BootstrapReply(_Message, frozen=True, tag=6):
     cluster_id: Number
     accepted: bool
     rival: VoterSet | None
-    """In a rejection, the proposal that the sender has accepted instead."""
+    """If the sender rejects the offer, this is the other proposal that it has already accepted."""
 
 
 class Join(_Message, frozen=True, tag=8):
@@ -158,7 +169,7 @@ class Join(_Message, frozen=True, tag=8):
 
 
 class ElectionMessage(_Message, frozen=True, tag=10):
-    """A message between election plugins. The core reads only the label."""
+    """A message between election plugins. The consensus core reads `label` but never `body`."""
 
     label: Text
     body: bytes
@@ -194,12 +205,13 @@ class Prepare(_Message, frozen=True, tag=14):
 
     ballot: Ballot
     ordered_by: Ballot
-    """Ballot of the leader that requested a leadership transfer.
+    """In a leadership transfer, the ballot of the leader that requested the transfer.
 
-    If this is `NO_BALLOT`, leader stickiness applies.
+    Otherwise this is `NO_BALLOT`, and a receiver that still has a working leader does not support
+    the candidate.
     """
     voters_index: Number
-    """As in `PreVote`."""
+    """Index of the candidate's latest voter set. See `PreVote.voters_index`."""
 
 
 class VotersInPlay(msgspec.Struct, frozen=True, array_like=True):
@@ -234,7 +246,11 @@ class TransferRequest(_Message, frozen=True, tag=17):
 
 
 class Pull(_Message, frozen=True, tag=18):
-    """Requests the entries after `after`, up to and including (`until_ballot`, `until_index`)."""
+    """Requests a range of log entries.
+
+    The range starts after the position `after`. It ends with the entry that has the index
+    `until_index` and the ballot `until_ballot`.
+    """
 
     ballot: Ballot
     """The candidate's ballot, echoed in the reply."""
@@ -252,9 +268,9 @@ class PullReply(_Message, frozen=True, tag=19):
     held: bool
     """Whether the sender has the last entry that was requested."""
     matches: Number
-    """The index to retry from, if `after` is not in the sender's log."""
+    """If the sender's log lacks the requested start position, the index from which to retry."""
     base: Number
-    """Base of the sender's log. Entries up to this index are available only as a snapshot."""
+    """Index of the sender's last compacted entry. Entries up to here exist only in a snapshot."""
 
 
 # --- leadership (unordered) -------------------------------------------------------------------
@@ -265,24 +281,31 @@ class Heartbeat(_Message, frozen=True, tag=20):
     commit: Number
     last_index: Number
     round: Number
-    """Number of leadership confirmations requested so far, echoed in the reply."""
+    """Counts how often the leader has asked followers to confirm its leadership. Replies echo
+    it.
+    """
     acknowledged: Number | None = None
-    """After a link reset, the highest index that the receiver has acknowledged in this ballot.
+    """The highest index that the receiver has acknowledged in this ballot. Sent after a link reset.
 
-    0 if it has acknowledged only the ballot, and None if it has not replied in this ballot yet. See
-    `distinv.core.votes`.
+    The value is 0 if the receiver has acknowledged the ballot but no entries. It is None if the
+    receiver has not replied in this ballot yet. See `distinv.core.votes`.
     """
 
 
 class HeartbeatAck(_Message, frozen=True, tag=21):
     ballot: Ballot
     verified: Number
-    """Highest index that is durable and verified against this ballot's leader (invariant 6)."""
+    """Highest index up to which the sender's log is durable and known to match the leader's log.
+
+    See invariant 6.
+    """
     commit: Number
     round: Number
     clock_us: Number
     protocol: Number = PROTOCOL_VERSIONS[1]
-    """The sender's newest protocol version. It cannot store entries of a later version."""
+    """The newest protocol version that the sender supports. The sender cannot store newer
+    entries.
+    """
     abstains: bool = False
     """Whether the sender was removed on request, and so must not be promoted automatically."""
 
@@ -293,7 +316,9 @@ class BallotRejected(_Message, frozen=True, tag=22):
     ballot: Ballot
     promised: Ballot
     leader: Number
-    """The leader of `promised`, or 0 if the sender has not heard from it."""
+    """Id of the leader of the ballot `promised`, or 0 if the sender has not heard from that
+    leader.
+    """
 
 
 # --- replication ------------------------------------------------------------------------------
@@ -318,7 +343,10 @@ class AppendAck(_Message, frozen=True, tag=31):
 
 
 class AppendMismatch(_Message, frozen=True, tag=32):
-    """`previous` is not in the receiver's log; `matches` is an index to try instead."""
+    """Rejects an `Append` because the follower's log does not contain the preceding entry.
+
+    The leader should retry from the index `matches`.
+    """
 
     ballot: Ballot
     previous_index: Number
@@ -338,7 +366,8 @@ class SnapshotNeeded(_Message, frozen=True, tag=33):
 class SnapshotPull(_Message, frozen=True, tag=34):
     """Requests the next chunk of a snapshot. Unordered.
 
-    The receiver may instead send any other snapshot whose index is greater than `above`.
+    The receiver may send a different snapshot instead, as long as that snapshot's index is greater
+    than `above`.
     """
 
     digest: Annotated[bytes, Meta(max_length=HASH_BYTES)]
@@ -351,7 +380,9 @@ class SnapshotPart(_Message, frozen=True, tag=35):
     """A chunk of the snapshot that `head` describes, starting at `offset`. Ordered."""
 
     head: SnapshotHead | None
-    """None if the snapshot is still being created, in which case the receiver should retry."""
+    """Description of the snapshot. None means that it is not ready, so the receiver should
+    retry.
+    """
     offset: Number
     data: bytes
 
@@ -367,9 +398,10 @@ class ReadIndexReply(_Message, frozen=True, tag=41):
     number: Number
     ballot: Ballot
     index: Annotated[int, Meta(ge=-1, le=NUMBER_MAX)]
-    """The index to apply before serving the reads that were waiting when the request was sent.
+    """The index that the follower must apply before it serves its waiting reads.
 
-    -1 if the server that received the request is not the leader.
+    This covers the reads that were already waiting when the follower sent `ReadIndex`. The value is
+    -1 if the replying server is not the leader.
     """
 
 
@@ -383,16 +415,16 @@ class OpenSession(_Message, frozen=True, tag=50):
     name: Text
     copy: Number
     pass_on: bool = False
-    """As in `Request`."""
+    """Whether a follower should forward this request to the leader. See `Request.pass_on`."""
     claims: bytes = b""
-    """As in `Request`."""
+    """The client's permissions, if a follower forwarded this request. See `Request.claims`."""
 
 
 class SessionOpened(_Message, frozen=True, tag=51):
     nonce: Number
     session: Number
     mark: EncodedMark = b""
-    """As in `Reply`."""
+    """History mark that shows how far the server has applied the log. See `Reply.mark`."""
 
 
 class Request(_Message, frozen=True, tag=52):
@@ -430,13 +462,16 @@ class Reply(_Message, frozen=True, tag=53):
     result: bytes
     """An encoded `distinv.inventory.protocol.outcomes.Outcome`."""
     mark: EncodedMark = b""
-    """The mark up to which the server has applied the log. Empty if it was already sent."""
+    """History mark that shows how far the server has applied the log.
+
+    Empty if the server has already sent the same mark.
+    """
 
 
 class RequestNotAppended(_Message, frozen=True, tag=54):
-    """Reports that this attempt was not appended to the log and never will be.
+    """Tells a client that one attempt to submit a command has definitely not entered the log.
 
-    `session` is 0 in reply to an `OpenSession`.
+    If the rejected request was an `OpenSession`, `session` is 0.
     """
 
     session: Number
@@ -466,7 +501,7 @@ class Answer(_Message, frozen=True, tag=56):
     number: Number
     result: bytes
     mark: EncodedMark = b""
-    """As in `Reply`."""
+    """History mark that shows how far the server has applied the log. See `Reply.mark`."""
 
 
 class QueryFailed(_Message, frozen=True, tag=57):
@@ -478,17 +513,20 @@ class QueryFailed(_Message, frozen=True, tag=57):
 
 
 class HistoryQuery(_Message, frozen=True, tag=72):
-    """Asks whether the server's history contains a mark.
+    """Asks whether the server's history includes the point that `mark` identifies.
 
-    A server that cannot tell replies with a `QueryFailed` whose number is 0.
+    If the server cannot tell, it replies with a `QueryFailed` whose number is 0.
     """
 
     mark: EncodedMark
     server: Number
-    """The last server that was known to have the mark."""
+    """Id of the last server whose history was known to include `mark`."""
     session: Number
     nonce: Number
-    """The nonce that opened the session. Needed because protocol 2 may reissue a session id."""
+    """The nonce from the client's `OpenSession`.
+
+    The session id alone is not enough, because protocol 2 may issue the same id twice.
+    """
     answered: Number
     """The client has received replies to all commands up to this number."""
 
@@ -503,13 +541,15 @@ class ServerInfo(msgspec.Struct, frozen=True, array_like=True):
     name: Text
     address: AddressField | None
     role: Text
-    """One of leader, follower, learner, unreachable."""
+    """The server's role, such as "leader", "follower", "learner" or "unreachable"."""
     index: Number
     """The last log index that the server is known to have stored durably."""
     votes: bool
     """Whether the server is in the latest voter set, even if it is unreachable."""
     lag: Number | None = None
-    """Number of committed entries not known to be durable on the server, or None if unknown."""
+    """Number of committed entries that the server has not yet confirmed storing. None if
+    unknown.
+    """
     no_quorum_us: Number | None = None
     """Time for which the server has had no leader: 0 if it has one, None if unknown."""
 
@@ -538,7 +578,7 @@ class Pong(_Message, frozen=True, tag=60):
     leader: Number
     leader_address: AddressField | None
     no_quorum_us: Number = 0
-    """As in `Beacon`."""
+    """How long the server has been without a leader, or 0 if it has one."""
 
 
 class StatusRequest(_Message, frozen=True, tag=61):
@@ -548,10 +588,12 @@ class StatusRequest(_Message, frozen=True, tag=61):
 
 
 class KeyUser(msgspec.Struct, frozen=True, array_like=True):
-    """A peer that uses a cluster key, or a credential issued under that key."""
+    """A peer that uses a cluster key, either directly or through a credential."""
 
     name: Text
-    """Name of the credential or server. Empty for a client that has the key itself."""
+    """Name of the server, or of the client's credential. Empty if a client uses the key
+    directly.
+    """
     host: Text
     """The peer's host. Empty for a client with a credential."""
     silent_s: Number
@@ -604,15 +646,20 @@ class StatusReply(_Message, frozen=True, tag=62):
     sessions: Number
     """Number of sessions in the replicated state at index `applied`."""
     no_quorum_us: Number = 0
-    """As in `Beacon`."""
+    """How long the server has been without a leader, or 0 if it has one."""
     clock_us: Number = 0
     """The server's wall clock time, or 0 if not reported."""
     time_us: Number = 0
-    """The time that the leader would write to the log now. 0 on other servers."""
+    """The timestamp that the leader would give a new log entry now. 0 if the server is not
+    leader.
+    """
     limits: Annotated[tuple[Limit, ...], _MANY] = ()
-    """As in `Beacon`."""
+    """The server's `SharedLimits` that differ from the defaults."""
     put_back_us: Number = 0
-    """Time at which the server last archived its data after a disk rollback, or 0 if none."""
+    """Time when the server last found that its disk had been rolled back, and archived its data.
+
+    The value is 0 if this has never happened.
+    """
     keys: Annotated[tuple[KeyInUse, ...], _MANY] = ()
     """The server's cluster keys, primary first. Empty if it has none or does not report them."""
     log: LogStatus | None = None
@@ -624,13 +671,16 @@ class StatusReply(_Message, frozen=True, tag=62):
 
 
 class EndSession(_Message, frozen=True, tag=63):
-    """Closes a session through the log, which settles all of its pending commands. Ordered."""
+    """Closes a session by appending to the log. Ordered.
+
+    Afterwards, each pending command of the session has either been applied or never will be.
+    """
 
     session: Number
     pass_on: bool = False
-    """As in `Request`."""
+    """Whether a follower should forward this request to the leader. See `Request.pass_on`."""
     claims: bytes = b""
-    """As in `Request`."""
+    """The client's permissions, if a follower forwarded this request. See `Request.claims`."""
 
 
 class SessionEnded(_Message, frozen=True, tag=64):
@@ -647,32 +697,37 @@ class AdminRequest(_Message, frozen=True, tag=65):
 
     number: Number
     what: Text
-    """The operation: promote, remove, leave (remove and stop), transfer, revoke, allow, revoked,
-    drop_key, whoami or check. Any server handles check; see `distinv.server.commit_checks`.
+    """The operation to perform.
+
+    The values are "promote", "remove", "leave" (remove and stop), "transfer", "revoke", "allow",
+    "revoked", "drop_key", "whoami" and "check". A "check" request can go to any server; see
+    `distinv.server.commit_checks`.
     """
     server: Number
     """The target server. In a leadership transfer, 0 selects the best follower."""
     confirmed: bool = False
-    """Whether the requester accepts that fewer than `Limits.voters_min` voters may remain.
+    """Whether to proceed even if fewer than `Limits.voters_min` voters would remain.
 
-    The next server failure would then stop the cluster.
+    With so few voters, the next server failure would stop the cluster.
     """
     name: Text = ""
     """The name whose credentials to revoke or reinstate, or a key fingerprint in hex."""
 
 
 class Removed(_Message, frozen=True, tag=66):
-    """The leader's notice that the receiver has been removed from the voters on request.
+    """Tells a server that it was removed from the voters at an operator's request.
 
-    A majority of the remaining voters have the change, so the receiver is no longer needed.
-    Ordered.
+    The leader sends this once a majority of the remaining voters have stored the change. Ordered.
     """
 
     stop: bool
-    """Whether the receiver asked to leave and should stop, rather than continue as a learner."""
+    """Whether the receiver should stop, because it asked to leave. Otherwise it becomes a
+    learner.
+    """
     voters_index: Number
-    """Index of the leader's latest voter set. Only a later set can make the receiver a voter
-    again.
+    """Index of the leader's latest voter set.
+
+    The receiver can become a voter again only through a voter set with a higher index.
     """
 
 
@@ -681,9 +736,12 @@ class KeyRequest(_Message, frozen=True, tag=67):
 
     number: Number
     step: Text
-    """One of offer (return a public key), add, use, drop."""
+    """The step to perform: "offer" (return a public key), "add", "use" or "drop"."""
     key: Annotated[bytes, Meta(max_length=256)]
-    """For add, the encrypted key (see `distinv.wire.keyring`). Otherwise a key's fingerprint."""
+    """In the "add" step, the encrypted new key (see `distinv.wire.keyring`).
+
+    In the other steps, the fingerprint of a key.
+    """
 
 
 class KeyAnswer(_Message, frozen=True, tag=68):
@@ -703,7 +761,7 @@ class Goodbye(_Message, frozen=True, tag=80):
 
 
 class NoopRequest(_Message, frozen=True, tag=81):
-    """Asks the leader to append an entry, so that a follower can check that entries still commit.
+    """Asks the leader to append an empty entry. A follower uses this to test that commits work.
 
     Ordered; since protocol 3.
     """
@@ -713,7 +771,7 @@ class NoopRequest(_Message, frozen=True, tag=81):
 
 
 class MulticastBody(_Message, frozen=True, tag=70):
-    """A multicast strategy's payload. Ordered when it is sent to a single peer."""
+    """A message from a multicast strategy. It is ordered if it is sent to a single peer."""
 
     body: bytes
 

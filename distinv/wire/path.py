@@ -23,7 +23,10 @@ NETWORK_PAYLOAD_BYTES_MAX = 9_216
 
 _PROBES_TO_SHRINK = 3
 _PROBES_TO_REPORT = 24
-"""With 30 % loss each way, the chance that this many probes fail in a row is 1 in 10 million."""
+"""Number of consecutive failed probes after which a small MTU is reported.
+
+Even with 30% packet loss in each direction, the chance of a false report is 1 in 10 million.
+"""
 
 
 class Path:
@@ -33,9 +36,9 @@ class Path:
         self.full_bytes = full_bytes
         self.small_bytes = small_bytes
         self.room_bytes = full_bytes
-        """The size currently in use."""
+        """The current maximum size of a datagram's body."""
         self.unproven = False
-        """Whether a large datagram has been sent since a probe was last answered."""
+        """Whether a large datagram was sent after the last successful probe."""
         self.probes = 0
         """Number of consecutive unanswered probes."""
         self._probed_at = 0
@@ -58,7 +61,10 @@ class Path:
 
     @property
     def is_diagnosed(self) -> bool:
-        """Whether enough probes have just gone unanswered to rule out random packet loss."""
+        """Whether so many probes have failed that random packet loss cannot be the cause.
+
+        This is true only until the next probe, so the problem is reported once.
+        """
         return self.probes == _PROBES_TO_REPORT
 
     def on_probe_reply(self) -> None:

@@ -48,17 +48,17 @@ class Peer:
         self.id = id
         self.path = path
         self.seal = seal
-        """A seal that the peer can open."""
+        """The seal for datagrams to this peer. It uses a key that the peer has."""
         self.address: Address | None = None
         self.seen_here_at: int | None = None
-        """Time of the last datagram from `address`, or None if there was none since it was set."""
-        self._seen_elsewhere_at: int | None = None
-        """Arrival time of the first datagram that came from another address since
-        `seen_here_at`.
+        """Time when the last datagram arrived from `address`, or None if none has arrived from
+        there.
         """
+        self._seen_elsewhere_at: int | None = None
+        """Time when the peer began to send only from addresses other than `address`."""
         self._moves_left = 0
         self._moves_reset_at = now
-        """Time at which `_moves_left` is reset."""
+        """Time at which the peer's allowance of address changes (`_moves_left`) is refilled."""
         self.seen_at = now
         self.is_client = False
         """Whether the peer is a client, whose link is suspended while it is silent."""
@@ -105,9 +105,10 @@ class Peer:
         self._sender.announce()
 
     def drop_links(self, *, restarted: bool) -> None:
-        """Reset the links after the peer has restarted or dropped its state for us.
+        """Reset the link because the peer has restarted or has forgotten about us.
 
-        If the peer has not restarted, its epochs keep increasing, so the receiver can be kept.
+        The receiving side is reset only after a restart. Otherwise the peer's epoch numbers keep
+        increasing, so the existing `LinkReceiver` remains valid.
         """
         self._begin_stream()
         self.urgent.clear()
@@ -115,7 +116,7 @@ class Peer:
             self._receiver = LinkReceiver(0, self._context)
 
     def take(self, chunks: Sequence[Chunk], now: int, bodies: list[bytes]) -> bool:
-        """Process the chunks of a fresh datagram. Return False if the peer rejects our stream."""
+        """Process the chunks of a new datagram. Return False if the peer cannot read our stream."""
         sender, receiver = self._sender, self._receiver
         data = rejected = self.suspended = False
         for chunk in chunks:
@@ -219,7 +220,10 @@ class Peer:
         return self._moves_left >= 0
 
     def seems_moved(self, now: int) -> bool:
-        """Note a broadcast from a new address; return whether the old one has gone silent."""
+        """Handle a broadcast that the peer sent from a new address.
+
+        Return True if the peer has stopped sending from its old address.
+        """
         elsewhere_at, here_at = self._seen_elsewhere_at, self.seen_here_at
         if elsewhere_at is None or (here_at is not None and here_at >= elsewhere_at):
             self._seen_elsewhere_at = elsewhere_at = now
@@ -237,7 +241,10 @@ class Peer:
             self.send_hello(address, boot, seal)
 
     def take_separate_hello(self) -> PendingHello | None:
-        """Take the pending Hello if it cannot be piggybacked on the link's datagrams."""
+        """Remove and return the pending Hello if it needs a datagram of its own.
+
+        Return None if there is no Hello, or if it can be sent along with the link's data.
+        """
         pending_hello = self.pending_hello
         if pending_hello is None or (
             pending_hello.boot == self.boot != 0 and pending_hello.address == self.address

@@ -23,7 +23,10 @@ from distinv.errors import BadDatagram, ConfigError
 KEY_BYTES = 32
 FINGERPRINT_BYTES = 4
 _SUBKEYS_KEPT = 16_384
-"""One subkey per possible peer (`Limits.peers_max`). Deriving an evicted one again takes 3 µs."""
+"""Size of the subkey cache, which has room for every peer (`Limits.peers_max`).
+
+A cache miss costs 3 µs.
+"""
 _CHECKSUM_BYTES = 4
 _NONCE_BYTES = 12
 
@@ -38,7 +41,9 @@ class Seal(Protocol):
 
     @property
     def key_print(self) -> bytes:
-        """Fingerprint of the underlying cluster key; usually equal to `fingerprint`."""
+        """Fingerprint of the cluster key that this seal is based on. Usually the same as
+        `fingerprint`.
+        """
         ...
 
     @property
@@ -55,10 +60,10 @@ class Seal(Protocol):
         ...
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
-        """Return an opener for a datagram with a different fingerprint, or None if it is unknown.
+        """Find a way to decrypt a datagram whose key fingerprint differs from this seal's.
 
-        `sealed` is everything after the header. Raises BadDatagram if the datagram should be
-        dropped without reporting a key mismatch.
+        Return None if the fingerprint is unknown. `sealed` is everything after the header. Raises
+        BadDatagram if the datagram should be dropped without reporting a key mismatch.
         """
         ...
 
@@ -72,7 +77,7 @@ class Opener(NamedTuple):
     body_offset: int
     """Offset of the sealed body from the end of the header."""
     sender: NodeId
-    """The id to attribute the datagram to."""
+    """Id of the peer that is treated as the datagram's sender."""
     claims: Claims | None
     """The sender's permissions, or None if it is unrestricted."""
 

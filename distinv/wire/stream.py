@@ -56,10 +56,10 @@ class StreamReader:
         self._message_bytes_max = message_bytes_max
         self._partial = bytearray()
         self._needed = 0
-        """Length that `_partial` must reach before it can contain a complete message."""
+        """Number of bytes that `_partial` needs before the next message can be complete."""
 
     def feed(self, segment: bytes, bodies: list[bytes]) -> None:
-        """Append the messages that `segment` completes to `bodies`."""
+        """Add a segment to the stream, and append any completed messages to `bodies`."""
         if self.broken:
             return
         if self._partial:

@@ -46,8 +46,8 @@ def test_machine_without_ipv4_address_is_reported(interfaces: list[IPv4Interface
 
 def test_lost_address_warning_lists_current_addresses(interfaces: list[IPv4Interface]) -> None:
     assert reachability_problem("127.0.0.1") == ""
-    assert f"lost the address {GONE}" in reachability_problem(GONE)
-    assert "(the machine now has only loopback)" in reachability_problem(GONE)
+    assert f"bound to {GONE}, but the machine has lost" in reachability_problem(GONE)
+    assert "(the machine now has only a loopback address)" in reachability_problem(GONE)
     interfaces.append(LAN)
     assert "(the machine now has 10.9.9.77)" in reachability_problem(GONE)
 

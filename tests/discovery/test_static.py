@@ -117,7 +117,7 @@ async def test_refresh_follows_name_to_new_address(names: DnsRecords) -> None:
     assert discovery.targets() == (("10.0.0.77", 4747),)
 
 
-async def test_refresh_skips_lookup_if_one_was_just_made(
+async def test_refresh_does_not_resolve_names_again_right_after_startup(
     names: DnsRecords, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("distinv.discovery.static._MIN_LOOKUP_INTERVAL_S", 60.0)
@@ -154,7 +154,7 @@ async def test_server_starts_even_if_no_name_resolves(names: DnsRecords) -> None
 
 
 @pytest.mark.parametrize(("argument", "port"), [("shop.svc", 4747), ("shop.svc:5000", 5000)])
-async def test_dns_follows_the_records_of_one_name(
+async def test_dns_discovery_updates_targets_when_dns_records_change(
     names: DnsRecords, argument: str, port: int
 ) -> None:
     discovery = await open_dns(DiscoveryContext(Network(port=0), (), False, False, argument))

@@ -55,7 +55,7 @@ def store_file(tmp_path):
 @pytest.mark.parametrize(
     ("anyio_backend", "way"), [("asyncio", "log own log log"), ("trio", "own log own")]
 )
-async def test_migration_between_log_kinds_loses_nothing(way, store_file, tmp_path):
+async def test_moving_between_built_in_and_shared_logs_loses_no_data(way, store_file, tmp_path):
     file, name = store_file, "shop"
     for step, kind in enumerate(way.split()):
         data_dir, log = tmp_path / f"d{step}", MemoryLogService().open if kind == "log" else None

@@ -217,7 +217,7 @@ async def assert_limit(log, setting, limit):
 
 
 @pytest.mark.parametrize("settings", [account, lambda limit: {"max_payload": limit}])
-async def test_max_payload_is_reported_after_a_reload(settings):
+async def test_new_max_payload_is_reported_after_nats_reloads_its_config(settings):
     async with NatsService(1, settings(100_000)) as service:
         url = service.url.replace("nats://", "nats://u:p@")
         async with opened(url) as log:

@@ -167,7 +167,7 @@ async def test_read_only_host_is_not_used(empty):
             await log.last_index()
 
 
-async def test_session_sets_tcp_timeouts_to_drop_isolated_clients(empty):
+async def test_connection_sets_tcp_timeouts_of_ten_seconds(empty):
     log = PostgresqlLog(postgresql_connection.Connector(empty.url), "shop")
     async with aclosing(log), log._connection() as connection:
         rows = await connection.query(b"SELECT name, setting FROM pg_settings WHERE name ~ '^tcp_'")
@@ -189,7 +189,7 @@ def notify(payload):
     return f"SELECT pg_notify(channel, '{payload}') FROM distinv.logs"
 
 
-async def test_stray_notifications_neither_add_nor_hide_a_record(empty, monkeypatch):
+async def test_bogus_notifications_do_not_affect_which_records_are_read(empty, monkeypatch):
     monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
     forged = b64encode(b"forged").decode()
     strays = ["", " ", "x", "-1", "2 x y", "2 5", f"2 5 {forged}", "1000000000", "9" * 7_000]
@@ -217,7 +217,7 @@ async def test_stray_notifications_neither_add_nor_hide_a_record(empty, monkeypa
     assert seen == [(1, b"first"), (2, b"second"), (3, b"third"), (4, b"fourth")]
 
 
-async def test_record_is_read_immediately_if_its_writer_only_notifies(empty, monkeypatch):
+async def test_record_from_an_older_release_is_read_without_delay(empty, monkeypatch):
     """Servers of earlier releases notify readers without updating the confirmed index."""
     monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
     seen = []
@@ -264,7 +264,7 @@ async def test_read_only_log_needs_only_select_and_creates_nothing(empty, role):
 
 
 @pytest.mark.parametrize("call", [("get", "header"), ("get", "missing"), ("names",)])
-async def test_blobs_are_not_read_from_a_primary_without_its_standbys(empty, call, monkeypatch):
+async def test_reading_blobs_fails_if_the_primary_has_lost_its_standbys(empty, call, monkeypatch):
     async def cancel_waiting_commits():
         while True:
             await empty.sql(f"SELECT pg_cancel_backend(pid) {WAITING}")

@@ -97,13 +97,15 @@ async def test_pooler_in_session_mode_works(postgresql):
         await log.destroy()
 
 
-async def test_promoted_standby_is_used_despite_stale_pooler_status(postgresql):
+async def test_primary_is_used_even_if_the_pooler_reports_it_as_a_standby(postgresql):
     async with pooled(postgresql) as (pooler, log):
         pooler.saw_standby = True
         assert await log.get("header") is None
 
 
-async def test_session_sharing_pooler_is_rejected_before_settings_are_sent(postgresql, monkeypatch):
+async def test_pooler_that_shares_sessions_is_rejected_before_any_set_command(
+    postgresql, monkeypatch
+):
     monkeypatch.setattr(postgresql_connection, "_POOLER_S", 0)
     async with pooled(postgresql) as (pooler, log):
         pooler.shares = True
@@ -118,7 +120,7 @@ async def test_pooler_is_rechecked_after_it_replaces_a_session(postgresql, monke
         connection = await connector.connect()
         await connection.query(b"SELECT 1")
         await connection.script("DEALLOCATE ALL")
-        with pytest.raises(LogUnavailable, match="replaced the session"):
+        with pytest.raises(LogUnavailable, match="another database session"):
             await connection.query(b"SELECT 1")
         connector.failed(connection)
         connection.close()

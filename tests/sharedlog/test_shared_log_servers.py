@@ -172,7 +172,7 @@ def test_client_prefers_a_nearby_serving_relay():
 
 
 @both_loops
-async def test_stopped_relay_is_unlisted_and_crashed_relay_is_unreachable():
+async def test_status_omits_departed_server_and_shows_crashed_one_as_unreachable():
     async with shop() as (_, cluster, _):
         first, second, third = cluster.servers
         await second.cluster.leave()
@@ -205,7 +205,7 @@ async def test_log_outage_rejects_commands_and_shows_in_diagnostics(capsys):
         assert await client.available("MUG") == 98
 
 
-async def test_appending_all_records_again_in_reverse_changes_nothing():
+async def test_duplicate_records_in_reverse_order_have_no_effect():
     async with shop(key=new_key()) as (service, cluster, client):
         await client.revoke_credentials("till-7")
         await client.allow_credentials("till-7")
@@ -229,7 +229,7 @@ async def test_lagging_relay_does_not_skip_a_new_revocation():
         assert [each.name for each in await client.revoked()] == ["till-7"]
 
 
-async def test_till_can_fulfill_a_fresh_reservation_on_another_relay():
+async def test_client_can_fulfill_a_reservation_just_made_on_another_server():
     key = new_key()
     till = make_credential(key, make_claims("till-7", "till", locations=["main"]))
     async with (
@@ -261,7 +261,7 @@ async def test_server_catches_up_from_snapshot_after_log_is_trimmed():
         assert away.cluster.status().seq == 32
 
 
-async def test_second_snapshot_waits_until_the_first_is_journaled():
+async def test_second_snapshot_is_not_installed_until_the_first_is_durable():
     """Otherwise a crash between the two would leave a store that appears to have no journal."""
     async with shop(2, config=short_log()) as (service, cluster, _):
         log, away = service.logs["shop"], cluster.servers[1]
@@ -314,7 +314,7 @@ async def test_log_is_not_trimmed_if_the_snapshot_lost_a_chunk(before, monkeypat
         await until(lambda: log.trimmed)
 
 
-async def test_stale_blob_listing_does_not_discard_a_snapshot(monkeypatch):
+async def test_snapshot_is_kept_even_if_the_list_of_blobs_is_outdated(monkeypatch):
     async def names(self):
         return [name for name in await MemoryLog.names(self) if not name.endswith("-0")]
 
@@ -325,7 +325,7 @@ async def test_stale_blob_listing_does_not_discard_a_snapshot(monkeypatch):
 
 
 @pytest.mark.parametrize("missing", ["-0", "-head"])
-async def test_server_waiting_for_a_snapshot_sees_the_loss_alarm(missing):
+async def test_server_notices_reported_data_loss_while_waiting_for_a_snapshot(missing):
     async with shop(2, config=short_log()) as (service, cluster, client):
         log, (witness, away) = service.logs["shop"], cluster.servers
         await cluster.crash(away)
@@ -341,7 +341,7 @@ async def test_server_waiting_for_a_snapshot_sees_the_loss_alarm(missing):
 
 
 @both_loops
-async def test_loss_alarm_stops_a_server_that_cannot_detect_the_loss():
+async def test_server_stops_when_another_server_reports_data_loss():
     async with shop(2) as (service, cluster, client):
         witness, unaware = cluster.servers
         await cluster.crash(unaware)
@@ -359,7 +359,7 @@ async def test_loss_alarm_stops_a_server_that_cannot_detect_the_loss():
         assert "distinv recover" in str(unaware.failure)
 
 
-async def test_lost_revocation_is_detected_despite_a_newer_snapshot():
+async def test_server_detects_that_a_newer_snapshot_lacks_a_revocation():
     async with shop(2, config=short_log(), key=new_key()) as (service, cluster, client):
         witness, unaware = cluster.servers
         await cluster.crash(unaware)
@@ -383,7 +383,7 @@ async def test_deleted_log_is_not_recreated():
         assert not service.logs["shop"].blobs
 
 
-async def test_server_from_another_log_stops_without_harming_this_one():
+async def test_server_pointed_at_the_wrong_log_stops_and_leaves_the_log_usable():
     async with shop(1) as (service, _, client), shop(1) as (other, strays, _):
         other.become(service.logs)
         await until(lambda: strays.servers[0].failure)
@@ -391,7 +391,7 @@ async def test_server_from_another_log_stops_without_harming_this_one():
         assert (await client.ship({"MUG": 1})).seq == 3
 
 
-async def test_foreign_records_are_skipped_and_newer_format_stops_servers():
+async def test_servers_skip_invalid_records_but_stop_on_a_newer_format():
     async with shop() as (service, cluster, client):
         real = service.logs["shop"].records[-1].payload
         for payload in (b"", b"hello", b"distinv is nice", *(real[:n] for n in range(len(real)))):
@@ -464,7 +464,7 @@ async def test_key_rotation_works_on_a_shared_log():
 
 
 @pytest.mark.parametrize("stuck", ["barrier", "revocation"])
-async def test_stuck_allow_request_does_not_undo_a_later_revocation(stuck):
+async def test_delayed_request_to_allow_credentials_cannot_undo_a_revocation(stuck):
     async with shop(2, key=new_key()) as (service, cluster, client):
         await client.revoke_credentials("till-7")
         await cluster.stop(cluster.servers[1])
@@ -496,7 +496,7 @@ async def test_slow_log_service_causes_no_errors():
             assert await client.available("MUG") == 100 - sold
 
 
-async def test_loss_is_detected_even_after_the_log_was_trimmed():
+async def test_lost_records_are_detected_even_after_the_log_was_trimmed():
     async with shop(2, config=short_log()) as (service, cluster, client):
         witness, unaware = cluster.servers
         await cluster.crash(unaware)
@@ -514,7 +514,7 @@ async def test_loss_is_detected_even_after_the_log_was_trimmed():
         await until(lambda: isinstance(unaware.failure, LogLost))
 
 
-async def test_server_appends_the_loss_alarm_before_stopping():
+async def test_server_reports_data_loss_in_the_log_before_it_stops():
     async with shop(1) as (service, cluster, client):
         log, back_at = service.logs["shop"].copy(), anyio.current_time() + 20
         await client.ship({"MUG": 1})
@@ -524,7 +524,7 @@ async def test_server_appends_the_loss_alarm_before_stopping():
         assert records.decode_envelope_untrusted(log.records[-1].payload).lost
 
 
-async def test_correcting_a_slow_service_clock_expires_no_reservation():
+async def test_reservations_survive_when_the_log_service_clock_is_corrected():
     async with shop(2) as (service, _, client):
         service.ahead_us = -120_000_000
         await anyio.sleep_until(anyio.current_time() + 250)

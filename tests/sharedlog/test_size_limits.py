@@ -97,7 +97,7 @@ async def test_only_the_oversized_command_fails():
         await client.execute(LARGE)
 
 
-async def test_size_rejection_does_not_move_the_client_to_another_server(monkeypatch):
+async def test_client_does_not_switch_servers_when_a_command_is_too_large(monkeypatch):
     """With an attempt in flight on the first server, a later rejection would not be definite."""
     async with shop(2) as (_, cluster, client):
 
@@ -130,7 +130,7 @@ async def test_oversized_batch_of_small_commands_is_split(timeouts):
         assert await client.available("MUG") == 440
 
 
-async def test_delayed_append_after_a_rejection_has_no_effect():
+async def test_rejected_command_has_no_effect_if_an_earlier_attempt_arrives_late():
     """The first append times out, the second is rejected, and then the first one arrives."""
     async with shop(1) as (service, _, client):
         service.timeouts = 1
@@ -141,7 +141,7 @@ async def test_delayed_append_after_a_rejection_has_no_effect():
         assert await skus(client) == ["MUG"]
 
 
-async def test_log_with_unreported_size_limit_does_not_block_the_server():
+async def test_server_keeps_working_if_the_log_does_not_report_its_size_limit():
     """Plugins written before ValueTooLarge existed do not report their limit."""
     async with shop(1) as (service, _, client):
         service.timeouts = 10**6
@@ -166,7 +166,7 @@ async def test_snapshot_chunks_shrink_to_fit_the_limit():
         assert away.cluster.status().seq == 17
 
 
-async def test_restore_continues_after_the_chunk_actually_stored(tmp_path: Path):
+async def test_restore_succeeds_if_the_size_limit_is_lowered_during_upload(tmp_path: Path):
     """A chunk stored before the limit was lowered is longer than the chunk in the retry."""
 
     class Lowered(LimitedLog):

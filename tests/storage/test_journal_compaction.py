@@ -108,7 +108,7 @@ def test_installed_snapshot_leaves_at_most_two_segments(tmp_path: Path) -> None:
     assert (found.base, found.entries, found.node) == (base, tuple(entries), IDENTITY.node)
 
 
-def test_segments_with_only_promises_are_deleted_once_a_base_exists(tmp_path: Path) -> None:
+def test_segments_without_entries_are_deleted_after_compaction(tmp_path: Path) -> None:
     entries = filled(tmp_path, 4)
     storage, _ = reopened(tmp_path)
     storage.commit([base_at(entries[3].position)])
@@ -333,7 +333,7 @@ def test_recovery_survives_crash_between_segment_removals(seed: int, tmp_path: P
     assert read_back(node)[0].entries == tuple(model.log)
 
 
-def test_recovery_skips_oldest_segment_if_it_was_truncated_away(tmp_path: Path) -> None:
+def test_recovery_skips_the_oldest_segment_if_its_entries_were_truncated(tmp_path: Path) -> None:
     """The log was truncated to before the second segment, so a scan must start at the third.
 
     Recovery must still succeed if a crash leaves the second segment as the oldest.
@@ -376,7 +376,7 @@ def test_missing_live_segment_is_reported_as_corruption(tmp_path: Path) -> None:
             assert "entries 11.." in str(caught.value)
 
 
-def test_spare_segment_alone_is_reported_as_corruption(tmp_path: Path) -> None:
+def test_journal_is_corrupt_if_only_the_preallocated_segment_remains(tmp_path: Path) -> None:
     filled(tmp_path, 3)
     storage, _ = reopened(tmp_path)
     while storage._spare is None:

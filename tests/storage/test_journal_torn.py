@@ -309,7 +309,7 @@ def record_around(body: bytes) -> bytes:
     return crc32(head + body).to_bytes(4, "big") + head + body
 
 
-def test_valid_forged_write_is_accepted(tmp_path: Path) -> None:
+def test_handcrafted_write_is_accepted_if_it_is_valid(tmp_path: Path) -> None:
     """A control case, which shows that the other forgeries fail only because of their content."""
     assert (
         forged(tmp_path, lambda found: encode_write(2, 1, found.last_hash, BIRTH_BYTES)[0])

@@ -98,7 +98,7 @@ def test_version_1_journal_is_read_without_modification(torn: bool, tmp_path: Pa
 
 
 @pytest.mark.parametrize("torn", [False, True])
-def test_version_1_journal_is_continued_in_version_2(torn: bool, tmp_path: Path) -> None:
+def test_new_writes_to_a_version_1_journal_use_format_version_2(torn: bool, tmp_path: Path) -> None:
     """The old segments are not written to again, and the preallocated one is recreated."""
     directory_of_version_1(tmp_path, torn=torn)
     old = [file_of(tmp_path, number).read_bytes() for number in (1, 2)]

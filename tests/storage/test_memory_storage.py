@@ -100,7 +100,7 @@ def test_recovered_state_is_unaffected_by_later_commits(storage: MemoryStorage) 
     assert recovered.promised == BALLOT
 
 
-def test_staged_base_discards_nothing_until_durable(storage: MemoryStorage) -> None:
+def test_compaction_discards_no_entries_until_it_is_durable(storage: MemoryStorage) -> None:
     entries = log_of(b"a", b"b", b"c")
     storage.commit(records_of(entries))
     base = base_at(entries[1].position)

@@ -73,7 +73,7 @@ def test_committed_records_survive_a_restart(reopen: Reopen) -> None:
     assert not recovered.torn
 
 
-def test_latest_promise_and_bootstrap_record_win(reopen: Reopen) -> None:
+def test_recovery_returns_the_latest_promise_and_bootstrap_record(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     storage.commit([IDENTITY, PROMISE, PromiseRecord(Ballot(2**63 - 1, 2**63 - 1)), BOOTSTRAP])
@@ -188,7 +188,7 @@ def test_empty_commit_changes_nothing(reopen: Reopen) -> None:
     assert reopen().recover().node == IDENTITY.node
 
 
-def test_recovered_entries_do_not_change_with_the_log(reopen: Reopen) -> None:
+def test_recovered_entries_are_unchanged_after_the_log_is_truncated(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     old = log_of(b"a", b"b", b"c")

@@ -32,7 +32,7 @@ def append(journal: Journal, previous: Position, count: int, term: int = 1) -> l
     return entries
 
 
-def test_tail_follows_truncations_across_segments(journal: Journal) -> None:
+def test_read_tail_omits_truncated_entries_in_all_segments(journal: Journal) -> None:
     log = append(journal, ORIGIN, 30)[:12]
     journal.commit([TruncateRecord(12)])
     log += append(journal, log[-1].position, 5, term=2)
@@ -41,13 +41,13 @@ def test_tail_follows_truncations_across_segments(journal: Journal) -> None:
         assert read_tail(journal.directory, after) == Tail(tuple(log[index:]), 7, None)
 
 
-def test_tail_is_empty_if_start_position_is_from_another_history(journal: Journal) -> None:
+def test_read_tail_returns_nothing_if_the_start_position_has_a_wrong_hash(journal: Journal) -> None:
     first = append(journal, ORIGIN, 3)[0]
     assert read_tail(journal.directory, first.position._replace(hash=bytes(16))).entries == ()
 
 
 @pytest.mark.parametrize(("written_bytes", "is_damage"), [(0, False), (10, True)])
-def test_write_in_progress_ends_the_tail(
+def test_read_tail_stops_at_an_unfinished_write(
     journal: Journal, written_bytes: int, is_damage: bool
 ) -> None:
     """A reader can miss all or part of one write's sector, and still see the next write."""

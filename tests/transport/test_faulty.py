@@ -76,7 +76,7 @@ async def test_same_seed_loses_the_same_datagrams() -> None:
     assert first != await numbers_that_arrive(evolve(settings, seed=6), 300)
 
 
-async def test_two_transports_with_one_seed_lose_different_datagrams() -> None:
+async def test_two_transports_with_the_same_seed_drop_different_datagrams() -> None:
     rig = Rig(FaultSettings(loss=0.5, seed=5))
     one, receiver = await rig.open()
     two, _ = await rig.open()
@@ -121,7 +121,7 @@ async def test_delayed_datagrams_arrive_out_of_order() -> None:
     assert sender.stats.delayed == pytest.approx(count // 2, abs=20)
 
 
-async def test_cut_blocks_both_directions_until_healed() -> None:
+async def test_blocked_address_can_neither_send_nor_receive_until_unblocked() -> None:
     cuts = Cuts()
     sender, receiver = await Rig(FaultSettings(), cuts).open()
     cuts.cut(receiver.address)
@@ -186,7 +186,7 @@ async def test_invalid_fault_settings_are_rejected(settings: FaultSettings) -> N
 # --- one-way and wildcard cuts -----------------------------------------------------------------
 
 
-async def test_cut_can_block_a_single_direction() -> None:
+async def test_traffic_can_be_blocked_in_only_one_direction() -> None:
     cuts = Cuts()
     sender, receiver = await Rig(FaultSettings(), cuts).open()
     cuts.cut_to(receiver.address)
@@ -268,7 +268,9 @@ async def test_control_file_changes_faults_at_runtime(steered: Steered) -> None:
     assert (sender.stats.lost, sender.stats.cut) == (1, 1)
 
 
-async def test_settings_omitted_from_control_file_revert_to_initial(steered: Steered) -> None:
+async def test_settings_missing_from_the_control_file_keep_their_initial_values(
+    steered: Steered,
+) -> None:
     steered.write('{"duplicate": 1}')
     sender, receiver = await steered.open(FaultSettings(loss=1.0))
     sender.send([(receiver.address, b"lost")])

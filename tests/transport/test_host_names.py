@@ -50,7 +50,9 @@ async def test_resolve_all_omits_names_that_time_out(
     assert answers == {number: (number,)}, "a numeric address needs no lookup"
 
 
-async def test_resolve_all_with_need_one_waits_past_timeout(name_server: Event) -> None:
+async def test_resolve_all_can_wait_past_the_timeout_for_a_first_address(
+    name_server: Event,
+) -> None:
     async with anyio.create_task_group() as group:
         found: list[object] = []
 

@@ -46,7 +46,9 @@ def test_filter_drops_only_the_given_hosts_and_port(
         hearing.recv(100)
 
 
-def test_nothing_is_dropped_if_filter_cannot_be_attached(sockets: list[socket.socket]) -> None:
+def test_datagrams_still_arrive_if_the_socket_filter_cannot_be_attached(
+    sockets: list[socket.socket],
+) -> None:
     hearing, own, _ = sockets
     assert not drop_from(hearing, ["127.0.0.1"] * 100, own.getsockname()[1])
     own.sendto(b"own", hearing.getsockname())

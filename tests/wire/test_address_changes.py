@@ -79,7 +79,7 @@ def test_peers_that_swapped_addresses_reconnect() -> None:
     assert b.endpoint.address_of(a.id) == a.address
 
 
-def test_third_peer_detects_swapped_addresses_immediately() -> None:
+def test_peer_notices_at_once_that_two_other_peers_swapped_addresses() -> None:
     """A peer that receives a misdirected datagram replies with a Hello, revealing its address."""
     network = Network(1)
     a, b = pair(network)
@@ -134,7 +134,7 @@ def test_replayed_hello_does_not_move_peer(seal: Seal) -> None:
     assert a.endpoint.address_of(b.id) == b.address
 
 
-def test_next_genuine_datagram_undoes_hijacked_address() -> None:
+def test_spoofed_peer_address_is_corrected_by_the_next_genuine_datagram() -> None:
     """An attacker who can intercept datagrams could drop them anyway, so this is sufficient."""
     network = Network(1)
     a, b = pair(network)

@@ -152,7 +152,7 @@ def test_snapshot_pull_allows_empty_digest() -> None:
     assert decode_untrusted(encode(first)) == first
 
 
-def test_read_index_reply_allows_minus_one() -> None:
+def test_minus_one_is_a_valid_index_in_a_read_index_reply() -> None:
     rejection = ReadIndexReply(1, BALLOT, -1)
     assert decode_untrusted(encode(rejection)) == rejection
 

@@ -292,7 +292,7 @@ def test_both_sides_report_a_key_mismatch() -> None:
     assert not a.incoming + b.incoming + c.incoming
 
 
-def test_wrong_key_replies_are_rate_limited_and_never_answered() -> None:
+def test_key_mismatch_reports_are_rate_limited_and_get_no_reply() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2, seal=KeySeal(bytes(32)))
     for _ in range(100):
@@ -340,7 +340,7 @@ def test_unknown_datagram_version_is_reported() -> None:
     assert b.endpoint.dropped == {"version": 2}
 
 
-def test_foreign_cluster_can_send_only_unordered_messages() -> None:
+def test_only_unordered_messages_are_accepted_from_another_cluster() -> None:
     network = Network(1)
     a, b = pair(network)
     a.endpoint.cluster_id, b.endpoint.cluster_id = 10, 11

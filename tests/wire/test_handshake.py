@@ -181,7 +181,7 @@ def test_replay_is_rejected_after_forget_and_reconnect() -> None:
     assert not a.bodies
 
 
-def test_forgotten_peer_resets_its_link_and_continues() -> None:
+def test_peer_resets_its_link_after_the_other_side_forgets_it() -> None:
     network = Network(1)
     a, b = pair(network)
     a.send(b, b"1")
@@ -243,7 +243,7 @@ def test_responder_completes_handshake_if_final_hello_is_lost() -> None:
     assert a.bodies == [b"hello"]
 
 
-def test_queued_message_retries_handshake_at_learned_address() -> None:
+def test_handshake_is_retried_once_the_peer_address_becomes_known() -> None:
     """The peer's address is known only from a Hello whose handshake did not complete."""
     network = Network(1)
     a, b = network.host(1), network.host(2)
@@ -354,7 +354,7 @@ def test_replay_from_another_address_does_not_move_peer() -> None:
 # --- duplicate ids ----------------------------------------------------------------------------
 
 
-def test_third_party_detects_two_processes_with_one_id() -> None:
+def test_endpoint_detects_two_peer_processes_with_the_same_id() -> None:
     network = Network(1)
     a, b = pair(network)
     network.faults = Faults(delay_us=(20_000, 20_000))  # Slow enough to avoid the Hello rate limit.
@@ -372,7 +372,7 @@ def test_third_party_detects_two_processes_with_one_id() -> None:
     assert a.resets() == ["restarted"], "the link must not flap"
 
 
-def test_original_process_is_readopted_after_duplicate_goes_silent() -> None:
+def test_peer_reconnects_after_a_process_with_the_same_id_stops() -> None:
     """A server on a copied directory stops once detected, so the original must reconnect."""
     network = Network(1)
     a, b = pair(network)
@@ -414,7 +414,7 @@ def test_processes_with_same_id_exchange_messages_without_a_link() -> None:
     assert a.endpoint.deadline() is None, "no state may be kept for the duplicate"
 
 
-def test_message_from_duplicate_in_another_cluster_is_delivered() -> None:
+def test_message_from_another_cluster_with_our_own_id_is_delivered() -> None:
     """This happens if a data directory is copied before its cluster is bootstrapped."""
     network = Network(1)
     a, duplicate = network.host(1, cluster_id=7), network.host(1, port=11, cluster_id=8)
@@ -425,7 +425,7 @@ def test_message_from_duplicate_in_another_cluster_is_delivered() -> None:
     ]
 
 
-def test_replayed_datagrams_from_own_previous_run_create_no_link() -> None:
+def test_endpoint_does_not_connect_to_a_replay_of_its_previous_run() -> None:
     """The replay is reported as a duplicate; only an identity check can show if it is alive."""
     network = Network(1)
     network.recorded = []

@@ -103,7 +103,7 @@ def test_malformed_ticket_is_rejected(sealed: bytes) -> None:
 @pytest.mark.parametrize(
     ("server", "kind", "words"),
     [
-        (KeySeal(KEY), "version_mismatch", "does not support credentials: upgrade it"),
+        (KeySeal(KEY), "version_mismatch", "too old to support credentials: upgrade it"),
         (
             ClusterSeal(OTHER),
             "wrong_key",
@@ -140,7 +140,7 @@ def test_seal_for_selects_seal_by_type_of_secret() -> None:
     assert isinstance(seal_for(make_credential(KEY, TILL)), CredentialSeal)
 
 
-def test_datagram_for_previous_boot_causes_no_wrong_key_warning() -> None:
+def test_datagram_meant_for_an_earlier_client_causes_no_key_warning() -> None:
     """A new client at the same address may have another credential, and must not give up."""
     network = meet(ClusterSeal(KEY), credential_seal())
     server, _ = network.hosts.values()
@@ -209,7 +209,7 @@ def test_rolling_key_rotation_keeps_servers_connected() -> None:
     assert a.resets() == b.resets() == []
 
 
-def test_client_with_old_key_gets_replies_under_that_key() -> None:
+def test_server_replies_with_the_old_key_to_a_client_that_still_uses_it() -> None:
     network = Network(1)
     server = network.host(1, seal=ClusterSeal(KEY))
     change_keys(network, server, OTHER, KEY)
@@ -239,7 +239,7 @@ def test_keyring_rejects_unsafe_rotation_steps() -> None:
     ring = Keyring([KEY], lambda keys: kept.append([*keys]))
     old, new = KeySeal(KEY).key_print, KeySeal(OTHER).key_print
     assert "add it first" in ring.use(new)
-    assert "use another one first" in ring.drop(old)
+    assert "switch to another key first" in ring.drop(old)
     assert "run the command again" in ring.add_untrusted(b"")
     box = make_box(ring.offer(), OTHER)
     assert OTHER not in box
@@ -256,7 +256,7 @@ def test_keyring_rejects_unsafe_rotation_steps() -> None:
     assert "drop one first" in ring.add_untrusted(make_box(ring.offer(), KEY))
 
 
-def test_peer_with_only_new_key_reconnects_after_link_loss() -> None:
+def test_peer_can_reconnect_after_it_has_dropped_the_old_key() -> None:
     """The other side must stop using the old key, which the peer has dropped."""
     network = Network(1)
     a, b = [network.host(id, seal=ClusterSeal(KEY)) for id in (1, 2)]

@@ -136,7 +136,7 @@ def test_sender_ignores_stale_and_invalid_acks(stale: Ack) -> None:
     assert sender.wake_at == NEVER
 
 
-def test_ack_for_abandoned_epoch_triggers_announce() -> None:
+def test_sender_announces_its_epoch_if_an_ack_has_an_old_epoch() -> None:
     sender = LinkSender(2, context())
     sender.on_ack(ack(5, (5, 1), epoch=1), 0)
     assert flush(sender, 0) == [Announce(2, 0)]
@@ -159,13 +159,13 @@ def test_segments_fill_the_rest_of_a_datagram() -> None:
     assert [len(chunk) - DATA_BYTES for chunk in chunks] == [25, 100, 100, 75]
 
 
-def test_segment_is_not_split_to_fill_a_tiny_space() -> None:
+def test_segment_is_not_split_if_the_datagram_has_little_room_left() -> None:
     sender = sender_with(3)
     chunks = sender.take_chunks(DATA_BYTES + 24, ROOM_BYTES, 0)
     assert [len(chunk) - DATA_BYTES for chunk in chunks] == [100, 100, 100]
 
 
-def test_retransmissions_reduce_space_for_new_segments() -> None:
+def test_retransmissions_leave_less_room_in_a_datagram_for_new_segments() -> None:
     sender = sender_with(1)
     flush(sender, 0)
     sender.on_deadline(NAK_US)
@@ -331,7 +331,7 @@ def test_gap_is_requested_after_three_later_datagrams() -> None:
     assert receiving.ack(20) == ack(1, (1, 1))
 
 
-def test_gap_is_requested_after_timeout_with_backoff() -> None:
+def test_missing_segment_is_requested_at_increasing_intervals() -> None:
     receiving = ReceiverHarness()
     receiving.take(0, 2, now=0)
     receiving.ack(0)
@@ -348,7 +348,7 @@ def test_gap_is_requested_after_timeout_with_backoff() -> None:
     assert len(set(waits[3:])) > 1, "jitter"
 
 
-def test_filled_gap_is_not_requested() -> None:
+def test_receiver_does_not_request_a_segment_that_arrived_late() -> None:
     receiving = ReceiverHarness()
     receiving.take(0, 2, 1)
     receiving.ack(0)
@@ -363,7 +363,7 @@ def test_filled_gaps_leave_no_state() -> None:
     assert not receiving.link._recent_gaps
 
 
-def test_announce_reveals_lost_tail_and_is_acked_immediately() -> None:
+def test_receiver_requests_lost_final_segments_right_after_an_announce() -> None:
     receiving = ReceiverHarness()
     receiving.take(0)
     receiving.link.on_announce(Announce(1, 3), 50)

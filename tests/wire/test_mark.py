@@ -4,7 +4,7 @@ from distinv.wire.batch import opened_at, session_id, unique_session_id
 from distinv.wire.mark import Mark, decode_mark_untrusted
 
 
-def test_marks_are_decoded_and_ordered_by_their_index():
+def test_encoded_marks_round_trip_and_sort_by_log_index():
     earlier, later = Mark(255, b"\xff" * 8, 9, 1, 7), Mark(256, bytes(8), 9, 1, 7)
     assert earlier.encode() < later.encode()
     assert decode_mark_untrusted(later.encode()) == later
@@ -16,7 +16,7 @@ def test_malformed_marks_are_rejected():
         assert decode_mark_untrusted(data) is None
 
 
-def test_session_ids_differ_by_hash_and_offset_and_keep_their_index():
+def test_session_ids_are_unique_and_contain_the_log_index():
     ids = {unique_session_id(7, entry, at) for entry in (b"abcd", b"wxyz") for at in range(512)}
     assert len(ids) == 1_024
     assert {opened_at(each) for each in (*ids, session_id(7, 511))} == {7}

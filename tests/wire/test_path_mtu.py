@@ -37,7 +37,7 @@ def largest_datagram(network: Network, a: Host, b: Host) -> int:
 
 @pytest.mark.parametrize("payload_bytes", [1_200, 8_900])
 @pytest.mark.parametrize("mtu", [576, 700, 1_000, 1_227])
-def test_mtu_fallback_delivers_before_a_crash_is_suspected(mtu: int, payload_bytes: int) -> None:
+def test_messages_arrive_promptly_on_a_path_with_a_small_mtu(mtu: int, payload_bytes: int) -> None:
     network = Network(mtu)
     a, b = pair(network, seal=KeySeal(bytes(32)), payload_bytes=payload_bytes)
     limit(network, mtu)
@@ -62,7 +62,7 @@ def test_stream_survives_mtu_drop_under_packet_loss(seed: int) -> None:
     assert network.run(60 * SECOND, lambda: b.bodies == bodies)
 
 
-def test_small_mtu_is_reported_once_and_size_recovers() -> None:
+def test_small_mtu_is_reported_once_and_large_datagrams_resume_later() -> None:
     network = Network(1)
     a, b = pair(network)
     limit(network, 1_220)
@@ -98,7 +98,7 @@ def test_packet_loss_is_not_mistaken_for_small_mtu() -> None:
     assert (largest_datagram(network, a, b), a.notices()) == (1_200, [])
 
 
-def test_unordered_message_is_not_limited_to_fallback_size() -> None:
+def test_large_unordered_message_is_still_sent_after_mtu_fallback() -> None:
     network = Network(1)
     a, b = pair(network)
     limit(network, 1_000)

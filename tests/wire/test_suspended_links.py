@@ -71,7 +71,7 @@ def test_closing_endpoint_sends_pending_ack(ack_pending: bool) -> None:
     assert [source for source, _, _ in network.recorded] == [client.address] * ack_pending
 
 
-def test_mark_client_and_suspend_ignore_unknown_peer() -> None:
+def test_marking_or_suspending_an_unknown_peer_has_no_effect() -> None:
     network = Network(1)
     server, client = network.host(1), network.host(2)
     server.endpoint.mark_client(client.id)
