@@ -94,9 +94,10 @@ class BackgroundWriter(io.TextIOBase):
                 self._write_out(line.encode(self._encoding, "backslashreplace"))
 
     def _write_out(self, data: bytes) -> None:
-        """Write directly to the file descriptor.
+        """Write directly to the file descriptor, bypassing the stream.
 
-        A blocked write through the stream would hold its lock, which Python needs at exit.
+        A blocked write to the stream would hold the stream's lock, and Python needs that lock to
+        exit.
         """
         while data:
             try:

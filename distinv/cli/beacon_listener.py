@@ -40,9 +40,7 @@ class SeenServer:
 
     node: NodeId
     boot: int
-    """Boot id of the process. If one server id is live with two boot ids, two processes share
-    it.
-    """
+    """Id of this run of the process. It tells apart two processes with the same server id."""
     address: Address
     name: str
     cluster: str
@@ -66,13 +64,15 @@ class Observations:
     given: tuple[Address, ...] = ()
     """Server addresses that the user gave in place of discovery."""
     closed: tuple[Address, ...] = ()
-    """Addresses whose host reports that the port is closed."""
+    """Addresses at which the server's port turned out to be closed."""
     local_only: bool = False
     """Whether discovery was limited to this machine because there is no key."""
     beacon_port: int = 4746
 
     def duplicates(self) -> list[list[SeenServer]]:
-        """Return groups of processes that share a server id, omitting those known to be gone."""
+        """Return groups of processes that share a server id. Skip processes whose port is
+        closed.
+        """
         found: dict[tuple[NodeId, str], dict[int, SeenServer]] = {}
         for each in self.servers:
             if each.address not in self.closed:

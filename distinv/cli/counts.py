@@ -37,7 +37,9 @@ def add_to(commands: Commands) -> None:
     opened = add_command(steps, "open", _open, "start a stocktake of one location")
     opened.add_argument("--location", default="main", help="location to count")
     add_metadata(opened)
-    record = add_command(steps, "record", _record, "record quantities as soon as they are counted")
+    record = add_command(
+        steps, "record", _record, "record counted quantities (do this right after counting)"
+    )
     _add_id(record)
     record.add_argument(
         "line",
@@ -65,13 +67,14 @@ def add_to(commands: Commands) -> None:
     add_limit(listed)
     add_local(listed)
     applied = add_command(
-        steps, "apply", _apply, "adjust the stock by the variances of a stocktake"
+        steps, "apply", _apply, "correct the stock by the differences that a stocktake found"
     )
     _add_id(applied)
     applied.add_argument(
         "--release-held",
         action="store_true",
-        help="if applying would leave too little stock, release held reservations, newest first",
+        help="release uncommitted reservations, newest first, if the counted stock cannot cover "
+        "them",
     )
     add_metadata(applied)
     discarded = add_command(

@@ -70,7 +70,8 @@ def _add_credential(commands: Commands) -> None:
     parser.add_argument(
         "--expires",
         metavar="WHEN",
-        help="last valid date, a timestamp, or a number of days such as 90d (default: never)",
+        help="when the credential expires: the last valid date, a timestamp, or a number of "
+        "days such as 90d (default: never)",
     )
     parser.add_argument(
         "--key",

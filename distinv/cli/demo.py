@@ -50,7 +50,7 @@ _ITEMS = {
     "21730": "Star T-light holder",
 }
 _SCARCE = ("85123A", "22423")
-"""Items that are stocked too low to meet demand, so that the last orders for them are rejected."""
+"""Items that start with too little stock, so that some orders are rejected."""
 _CALLERS_PER_TILL = 4
 _DOWNTIME_S = 15
 
@@ -71,8 +71,8 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--log",
         metavar="URL",
-        help="use a temporary shared log at this URL; `postgresql` or `nats` alone starts three "
-        "local nodes of that service and kills their leader too",
+        help="create a temporary shared log at this URL. Pass just `postgresql` or `nats` to "
+        "start three local nodes of that service; the demo then kills their leader too",
     )
     add_backend(parser)
     parser.add_argument(
@@ -195,11 +195,12 @@ async def _stay(servers: ServerProcesses, random: Random) -> None:
             await till.set_thresholds(sku, reorder_point=20, timeout=30)
         say(
             "",
-            "the servers keep running until Ctrl-C. In another terminal, run one of",
+            "the servers keep running until Ctrl-C. In another terminal, run one of these "
+            "commands:",
             to=sys.stderr,
         )
         say(f"  distinv web {where}", f"  distinv top {where}", to=sys.stderr)
-        say(f"and kill a server ({processes}); it restarts after {_DOWNTIME_S} s", to=sys.stderr)
+        say(f"then kill a server ({processes}); it restarts after {_DOWNTIME_S} s", to=sys.stderr)
         last_seen: dict[str, float] = {}
         while True:
             now, sku = anyio.current_time(), random.choice(list(_ITEMS))
@@ -232,7 +233,9 @@ class Killer:
         self._say = say
 
     async def run(self, near: Event, now: Event, done: Event, till: InventoryClient) -> None:
-        """Find the leader once `near` is set, kill it once `now` is set, then set `done`."""
+        """Wait for `near` and find the leader. Then wait for `now`, kill the leader and set
+        `done`.
+        """
         await near.wait()
         leader = await self._servers.leader()
         await now.wait()
@@ -374,7 +377,10 @@ class Workload:
             for reference in acknowledged.keys() | found.keys()
             if found.get(reference) != {acknowledged.get(reference)}
         }
-        return [f"the ledger disagrees about order {reference}" for reference in sorted(wrong)]
+        return [
+            f"the ledger does not match the response to order {reference}"
+            for reference in sorted(wrong)
+        ]
 
     def report(self, statuses: tuple[ServerStatus, ...], problems: list[str]) -> dict[str, Any]:
         times = self._response_times

@@ -35,15 +35,15 @@ def bad(text: str) -> Finding:
 
 
 def note(text: str) -> Finding:
-    """Return an informational finding, which may be irrelevant or may explain a problem."""
+    """Return a finding that is only informational. It does not count as a problem."""
     return Finding(True, text, "--")
 
 
 NO_OBSERVATIONS = Observations()
 _ROLLBACK_ADVICE = (
-    "Instead of rolling back a disk, start the server with an empty directory, or use `distinv "
-    "restore` for a whole cluster. You can delete the outdated-… directory once it is no longer "
-    "needed"
+    "Do not roll back a disk. Instead, start the server with an empty directory, or use "
+    "`distinv restore` to restore a whole cluster. You can delete the outdated-… directory once "
+    "it is no longer needed"
 )
 CLOCKS_DIFFER_US = 15 * SECOND
 """Clock difference at which a problem is reported.
@@ -173,7 +173,7 @@ def _on_shared_log(
             )
     if gone := _list(each.name for each in status.servers if each.role == "unreachable"):
         found.append(note(f"unreachable servers (the cluster works without them): {gone}"))
-    found += [bad(f"{line}: stop the servers that use the copy") for line in status.forks]
+    found += [bad(f"{line}: stop the servers that use the copied log") for line in status.forks]
     found += _duplicate_clusters(cluster, status.cluster_id, seen) if status.cluster_id else []
     found += map(note, status.log_warnings)
     relays.sort(key=lambda reply: reply.clock_us)
@@ -194,7 +194,7 @@ def _not_bootstrapped(cluster: str, replies: Sequence[StatusReply], seen: Observ
     if len(expected) > 1:
         numbers = ", ".join(str(each or "unset") for each in expected)
         return bad(
-            f"{text}. They disagree about --expect ({numbers}): start them all with the same value"
+            f"{text}. Their --expect values differ ({numbers}): start them all with the same value"
         )
     if expected and expected[0] > len(names):
         return bad(
@@ -244,8 +244,9 @@ def _leader(best: StatusReply, members: Sequence[StatusReply], wiped: Sequence[s
     votes = f"no leader{lasting}: {needed} of {len(voters)} votes needed, available: "
     if len(here) >= needed:
         return bad(
-            f"{votes}{len(here)}. An election takes less than a second; if this persists, check "
-            f"the logs and disks of {_list(here)}, and that they can reach each other"
+            f"{votes}{len(here)}. An election normally takes less than a second. If this "
+            f"persists, check the logs and disks of {_list(here)}, and make sure that these "
+            "servers can reach each other"
         )
     text = f"{votes}{len(here)} ({_list(here) or 'none'})"
     away = [name for name in gone if name not in wiped]
@@ -258,7 +259,7 @@ def _leader(best: StatusReply, members: Sequence[StatusReply], wiped: Sequence[s
         )
     return bad(
         f"{text}. If too many servers are permanently lost, run `distinv recover` on the most "
-        "up-to-date one"
+        "up-to-date surviving server"
     )
 
 
@@ -288,10 +289,10 @@ def _missing(
     if wiped and any(reply.role == "leader" for reply in members):
         found.append(
             bad(
-                f"these servers lost their data and rejoined as new servers: {_list(wiped)}. They "
-                "automatically replace the old voters within seconds, or after ten minutes if "
-                "several servers share a name. Check that the data directory is on a persistent "
-                "volume"
+                f"these servers lost their data and rejoined as new servers: {_list(wiped)}. "
+                "They automatically replace the old voters within seconds. If several servers "
+                "share a name, this takes ten minutes. Check that the data directory is on a "
+                "persistent volume"
             )
         )
     return found
@@ -306,7 +307,10 @@ def _learners(best: StatusReply, members: Sequence[StatusReply]) -> list[Finding
     found = []
     if learners:
         found.append(
-            good(f"learners (a cluster has an odd number of voters, at most 5): {_list(learners)}")
+            good(
+                "these servers do not vote, because a cluster has an odd number of voters (at "
+                f"most 5): {_list(learners)}"
+            )
         )
     if gone:
         found.append(note(f"unreachable learners: {_list(gone)}"))
@@ -337,18 +341,18 @@ def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
     if ahead_us > CLOCKS_DIFFER_US:
         found.append(
             bad(
-                f"the cluster time is {_duration(ahead_us)} ahead of the clock on {leader.name}: "
-                "a clock is or was wrong. If the clocks are correct now, no action is needed. "
-                "Cluster time runs 10% slower until the clocks catch up, so reservations last "
-                "10% longer"
+                f"the cluster time is {_duration(ahead_us)} ahead of the clock on {leader.name}, "
+                "so one of the servers has or had a wrong clock. If the clocks are correct now, "
+                "no action is needed. Until the clocks catch up, cluster time runs 10% slower "
+                "and reservations last 10% longer"
             )
         )
     elif ahead_us < -CLOCKS_DIFFER_US:
         found.append(
             bad(
-                f"the cluster time is not following the clock on {leader.name}, which jumped in "
-                "the last minute or disagrees with the majority. Reservations may last longer. "
-                "Synchronize the clocks with NTP"
+                f"the cluster time differs from the clock on {leader.name}: that clock jumped in "
+                "the last minute, or disagrees with most other servers. Reservations may expire "
+                "late. Synchronize the clocks with NTP"
             )
         )
     for each in members:
@@ -428,9 +432,9 @@ def _duplicates(seen: Observations) -> list[Finding]:
         found = [f"two processes have the same server id; one is at {_list(sorted(noticed))}"]
     return [
         bad(
-            f"{each}. Was a data directory copied? The newer process stops once the two can "
-            'reach each other; if this persists, stop one of them (see "Copied data directory" '
-            "in docs/operations.md)"
+            f"{each}. Was a data directory copied? The newer process stops as soon as the two "
+            'processes can reach each other. If this persists, stop one of them (see "Copied '
+            'data directory" in docs/operations.md)'
         )
         for each in found
     ]

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from distinv.wire.messages import StatusReply
 
 LISTEN_S = 3.0
-"""Normal listening time. A server without a leader sends ten beacons in this time."""
+"""Usual time to listen for beacons. A server without a leader sends ten beacons in this time."""
 LISTEN_LONG_S = 7.0
 """Listening time if no server responds: long enough for every server to send a beacon."""
 
@@ -30,18 +30,18 @@ def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "doctor",
         help="diagnose problems with a cluster",
-        description="Search for the cluster's servers for a few seconds, and report which are "
-        "present, which are missing and how many votes are needed. Also report "
-        "other clusters, mismatched keys or versions, and copied servers, and check "
-        "that the cluster commits and has free disk space. The exit status is 1 if "
-        "there is a problem.",
+        description="Search for the cluster's servers for a few seconds. Report which servers "
+        "are present, which are missing, and how many votes are needed. Also report "
+        "other clusters, mismatched keys or versions, and copied data directories. "
+        "Check that the cluster accepts writes and has free disk space. The exit "
+        "status is 1 if there is a problem.",
     )
     add_client(parser)
     describe_default(
         parser,
         "--timeout",
-        f"{LISTEN_S:g} to {LISTEN_LONG_S:g} to find servers, "
-        f"and {STATUS_TIMEOUT_S:g} to check commits",
+        f"{LISTEN_S:g} to {LISTEN_LONG_S:g} seconds to find servers, and {STATUS_TIMEOUT_S:g} "
+        "seconds to test a commit",
     )
     parser.set_defaults(run=_run)
 
@@ -88,9 +88,9 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
 async def _check_commits(
     client: InventoryClient, replies: list[StatusReply], timeout: float
 ) -> list[Finding]:
-    """Check that the leader can commit, which a status reply does not prove.
+    """Test whether the leader can commit an entry. A status reply alone does not show this.
 
-    Without a leader this returns nothing, because other findings explain the problem.
+    If there is no leader, return no findings, because other checks report that problem.
     """
     from distinv.cli.diagnosis import bad, note
 
@@ -102,8 +102,8 @@ async def _check_commits(
         return [
             bad(
                 "the cluster cannot accept writes: no log entry was committed within "
-                f"{timeout:g} s ({error.code}). Check the servers' logs, that their disks "
-                "complete writes, and that large datagrams pass between them"
+                f"{timeout:g} s ({error.code}). Check the servers' logs and disks, and make sure "
+                "that the network delivers large datagrams between the servers"
             )
         ]
     except DistinvError as error:

@@ -38,8 +38,8 @@ def add_to(commands: Commands) -> None:
     reading.add_argument(
         "--create",
         action=argparse.BooleanOptionalAction,
-        help="with --kind items or set, create all unknown items and locations, or none "
-        "(default: create those that do not look like typos)",
+        help="whether to create unknown items and locations; requires --kind items or --kind "
+        "set (default: create them unless the name looks like a typo)",
     )
     writing = commands.add_parser(
         "export",
@@ -105,8 +105,8 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--import-id",
         metavar="ID",
-        help="id that keeps the import from being applied twice (default: derived from the "
-        "file's content; none with --kind set)",
+        help="unique id that prevents the import from being applied twice (default: a hash of "
+        "the file, or no id with --kind set)",
     )
     parser.add_argument(
         "--skip-errors",
@@ -130,8 +130,8 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
 
 _CUT_SHORT = "Import the unchanged file again; lines that were already applied will be skipped."
 _CUT_SHORT_SET = (
-    "Import the file again. It will be applied from the first line, overwriting any sales or "
-    "receipts since this run."
+    "Import the file again. The import will restart from the first line, and will overwrite any "
+    "stock changes made in the meantime."
 )
 
 
@@ -228,8 +228,8 @@ def _summary(report: ImportReport, *, restarts: bool = False) -> str:
         return f"{summary}; the import stopped. Correct the file, or use --skip-errors"
     if restarts:
         return (
-            f"{summary}; the import stopped. Correct the file and import it again; it will be "
-            "applied from the first line"
+            f"{summary}; the import stopped. Correct the file and import it again; the import "
+            "will restart from the first line"
         )
     # A corrected file would count as a new import, and would repeat the lines already applied.
     return (

@@ -36,9 +36,10 @@ def add_to(commands: Commands) -> None:
     change = commands.add_parser(
         "key",
         help="rotate the cluster key without downtime",
-        description="Rotate the cluster key in three steps: `add` the new key to every server, "
-        "`use` it, and `drop` the old key once no client needs it. No calls fail "
-        "during the rotation. Without a step, list the keys and their users.",
+        description="Rotate the cluster key in three steps: `add` sends the new key to every "
+        "server, `use` switches to the new key, and `drop` removes the old key once "
+        "no client needs it. No calls fail during the rotation. If no step is "
+        "given, list the keys and who uses them.",
     )
     change.add_argument(
         "step",
@@ -55,7 +56,8 @@ def add_to(commands: Commands) -> None:
     change.add_argument(
         "--yes",
         action="store_true",
-        help="drop a key that clients still use, or add one during an unfinished rotation",
+        help="proceed even if clients still use the key being dropped, or if an earlier "
+        "rotation is unfinished",
     )
     add_client(change)
     change.set_defaults(run=_run_change)
@@ -77,7 +79,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def make_stdout_private() -> None:
-    """Make standard output private if it is a file; the shell may create it world-readable."""
+    """If standard output is redirected to a file, make the file readable only by its owner."""
     try:
         number = sys.stdout.fileno()
         if sys.platform != "win32" and stat.S_ISREG(os.fstat(number).st_mode):
@@ -118,7 +120,9 @@ async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[
     step, file = options.step, options.file
     if step is None:
         if backend_of(client).claims is not None:
-            raise PermissionDenied("Listing keys and their users requires the cluster key.")
+            raise PermissionDenied(
+                "Only the cluster key has the right to list the keys and their users."
+            )
         keys = (await client.cluster()).keys
         if not options.json:
             say(*[describe_key(key) for key in keys] or ["this cluster has no key"])
@@ -129,13 +133,15 @@ async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[
         message = "every server accepts the new key; next, run `distinv key use`"
         if lacking:
             message = (
-                f"{', '.join(lacking)} did not receive the key; add it again once all servers "
-                "are reachable"
+                f"{', '.join(lacking)} did not receive the key; add the key again once all "
+                "servers are reachable"
             )
     elif step == "use":
         await client.use_key(file)
         key = fingerprint_of(file)
-        message = f"every server now uses key {key}; give it to all clients, then drop the old key"
+        message = (
+            f"every server now uses key {key}; give this key to all clients, then drop the old key"
+        )
     else:
         await client.drop_key(file, confirmed=options.yes)
         message = f"the servers no longer accept key {fingerprint_of(file)}"

@@ -70,11 +70,11 @@ _GROUPS = {
         *("promote", "remove", "leave", "hand-over"),
         *("backup", "restore", "recover", "verify"),
     ),
-    "try out, test and set up": ("demo", "simulate", "torture", "plugins", "completion"),
+    "demos, testing and setup": ("demo", "simulate", "torture", "plugins", "completion"),
 }
 """Headings of `distinv --help`, with the commands listed under each."""
 _SIGPIPE = 13
-"""Number of SIGPIPE. Windows lacks the signal, but gets the same exit status."""
+"""Signal number of SIGPIPE. The same exit status is used on Windows, which has no such signal."""
 _CHOICES_MAX = 10
 """Maximum number of choices listed in an error message."""
 
@@ -172,7 +172,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _is_not_wrong_key_notice(record: logging.LogRecord) -> bool:
-    """Filter out the wrong-key warning for each address, since the final error covers them."""
+    """Drop wrong-key warnings from the log, because the final error reports the same problem."""
     return getattr(record, "notice", None) != "wrong_key"
 
 
@@ -195,7 +195,10 @@ Python uses `surrogateescape` when LC_ALL=C is set.
 
 
 def _make_stdout_lenient() -> None:
-    """Prevent a closed stdout or an unencodable character from failing a completed command."""
+    """Make printing safe even if stdout is closed or cannot encode a character.
+
+    Otherwise a command that succeeded could be reported as failed.
+    """
     if sys.stdout is None:  # The parent process closed standard output.
         sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115
     elif isinstance(sys.stdout, TextIOWrapper) and sys.stdout.errors in _RAISING:
@@ -218,7 +221,7 @@ def _report_interrupted(options: argparse.Namespace) -> None:
 
 
 def _warn_of_earlier_runs(error: DistinvError, options: argparse.Namespace) -> None:
-    """Add a note that this process cannot know about earlier runs with the same key."""
+    """Add a note to the error that an earlier run with the same key may have been applied."""
     if getattr(options, "idempotency_key", None):
         error.add_note("An earlier run with this idempotency key may still have been applied.")
 

@@ -18,14 +18,14 @@ def add_mapping(parser: argparse._ActionsContainer) -> None:
         metavar="HEADING=COLUMN",
         action="append",
         default=[],
-        help="map a heading to a column, as in --map Artikel=sku; HEADING= ignores the column, "
-        "and HEADING=on_hand@LOCATION reads it as the stock at that location (can be "
-        "repeated)",
+        help="map a heading to a column, as in --map Artikel=sku. Use HEADING= to ignore a "
+        "column. Use HEADING=on_hand@LOCATION for a column that holds the stock at one "
+        "location (can be repeated)",
     )
     parser.add_argument(
         "--remember",
         metavar="NAME",
-        help="save the --map options under this name, or reuse the saved ones",
+        help="save the --map options under this name; without --map, load the saved options",
     )
     parser.add_argument(
         "--columns",

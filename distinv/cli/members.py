@@ -25,8 +25,8 @@ _MEMBERSHIP_COMMANDS = (
     (
         "promote",
         "make a server a voter",
-        "Make a server a voter now. A second server is promoted too if that keeps the number of "
-        "voters odd.",
+        "Make a server a voter now. If the number of voters would become even, a second server "
+        "is promoted too.",
     ),
 )
 SUCCESSOR_S = 3.0
@@ -95,10 +95,10 @@ def _name_or_id(text: str) -> str | int:
 async def wait_for_successor(
     client: InventoryClient, target: str | int | None, before: str | None
 ) -> str:
-    """Wait for the successor after a leadership transfer, and return a line that names it.
+    """Wait for the new leader after a leadership transfer, and return a message with its name.
 
-    The successor is `target` if given, and otherwise any server but `before`. Servers may briefly
-    keep reporting the previous leader.
+    If `target` is given, wait for that server. Otherwise wait for any server other than the
+    previous leader, `before`. Servers may briefly keep reporting the previous leader.
     """
     import anyio
 
@@ -114,4 +114,6 @@ async def wait_for_successor(
                 if server.name == status.leader and wanted:
                     return f"{server.name} is the leader"
             await anyio.sleep(POLL_S)
-    return "leadership was transferred, but there is no leader yet; see `distinv status`"
+    return (
+        "leadership was transferred, but no new leader has been reported yet; see `distinv status`"
+    )

@@ -75,7 +75,10 @@ def exported_traces(service: str) -> Iterator[Tracing]:
 
 
 def _setting(*variables: str, supported: tuple[str, ...]) -> str:
-    """Return the value of the first variable that is set, or else `supported[0]`."""
+    """Read a setting from the first of these environment variables that is set.
+
+    The default is `supported[0]`, which also replaces an unsupported value.
+    """
     for variable in variables:
         value = os.environ.get(variable, "").strip().lower()
         if value in supported:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SOON_S = 1.0
-"""Delay before listening for beacons. Most commands finish sooner and never listen."""
+"""Time to wait before listening for beacons. Most commands finish before then."""
 LISTEN_S = 6.5
 """Listening time: long enough for every server to send a beacon."""
 POLL_S = 0.05

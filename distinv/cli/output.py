@@ -18,7 +18,7 @@ from distinv.api.json_values import plain
 from distinv.cli.problems import DONE
 
 _WORD_MAX = 16
-"""Longest word that is never broken in a column of free text."""
+"""Words up to this length are never split when a table column is wrapped."""
 
 
 def print_json(value: object) -> None:

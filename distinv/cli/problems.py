@@ -28,17 +28,17 @@ UNAVAILABLE = 3
 
 
 _ADVICE: dict[type[DistinvError], str] = {
-    ReservationExpired: "its units were released, so reserve them again",
+    ReservationExpired: "the reserved units were released; create a new reservation",
     UnknownReservation: "list reservations with `distinv reservations`",
     UnknownCount: "list stocktakes with `distinv count list`",
-    CountBelowCommitted: "count again, or release the committed reservations",
+    CountBelowCommitted: "recount the items, or release their committed reservations",
 }
 """Advice for each error type. It is added here because it is specific to the command line."""
 _TYPED = {
     "with put_item": "with `distinv items put`",
     "with put_location": "with `distinv locations put`",
 }
-"""Replacements that turn the method names in error messages into commands."""
+"""Maps Python method names in error messages to the equivalent CLI commands."""
 
 
 class ServerStopped(DistinvError):

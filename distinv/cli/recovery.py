@@ -17,19 +17,20 @@ if TYPE_CHECKING:
 
 _WARNING = (
     "Recover only if a majority of the servers is permanently lost. Cluster {name} will "
-    "continue with this server alone, using the data in {data}: its log ends at {end} (term, "
-    "leader, entry), and its store is at seq {seq}. If several servers survive, choose the one "
-    "whose log ends highest, comparing the parts in that order. Acknowledged commands that are "
-    "missing from its log will be lost. Never restart the other servers with their old data; "
-    "give each an empty directory and it will rejoin. To proceed, run: distinv recover --data "
-    "{data} --force {name}"
+    "continue with this server alone, using the data in {data}. This server's log ends at {end} "
+    "(term, leader, entry), and its store is at seq {seq}. If several servers survive, choose "
+    "the one with the latest log: compare the term first, then the leader, then the entry. "
+    "Commands that are missing from that log will be lost, even if they were acknowledged. "
+    "Never restart the other servers with their old data; start them with empty directories, "
+    "and they will rejoin. To proceed, run: distinv recover --data {data} --force {name}"
 )
 
 _LOG_WARNING = (
     "This creates a new shared log from {data}, whose log ends at entry {index}. Stop all "
-    "servers, and choose the one whose log ends highest. Acknowledged commands that are missing "
-    "from its log will be lost. Afterwards, start all servers with the new URL and empty "
-    "directories, and restart the clients. To proceed, add --force {name}"
+    "servers, and recover from the server with the highest entry number. Commands that are "
+    "missing from that server's log will be lost, even if they were acknowledged. Afterwards, "
+    "start all servers with the new URL and empty directories, and restart the clients. To "
+    "proceed, add --force {name}"
 )
 
 
@@ -39,8 +40,8 @@ def add_to(commands: Commands) -> None:
         "backup",
         "back up a server's store to a file",
         "Copy the store of a running or stopped server to FILE. Run this on the server's "
-        "machine. The file is a backup of the whole cluster, with every command that this "
-        "server has applied.",
+        "machine. The file serves as a backup of the whole cluster. It contains every command "
+        "that this server has applied.",
         data="the server's data directory",
         run=_back_up,
     )
@@ -48,10 +49,11 @@ def add_to(commands: Commands) -> None:
         commands,
         "restore",
         "create a new cluster from a backup",
-        "Restore a backup into DIR, as the first server of a new cluster with the same name. "
-        "Start that server with `distinv serve`; further servers join with empty directories. "
-        "With --log, create a new shared log instead, and start all servers with empty "
-        "directories. FILE can also be the database of an InventoryStore.",
+        "Restore a backup into DIR. This creates the first server of a new cluster with the "
+        "same name. Start that server with `distinv serve`, and start any other servers with "
+        "empty directories. With --log, the backup is restored to a new shared log instead, and "
+        "all servers start with empty directories. FILE can also be the database of an "
+        "InventoryStore.",
         data="data directory to create; it must be empty if it exists",
         run=_restore,
     )
@@ -68,15 +70,16 @@ def add_to(commands: Commands) -> None:
     restore.add_argument(
         "--keep-numbers",
         action="store_true",
-        help="continue seqs and ids without a gap; safe only if nothing happened after the backup",
+        help="do not skip ahead in sequence numbers and ids; this is safe only if no commands "
+        "ran after the backup",
     )
     recover = _add(
         commands,
         "recover",
         "restart from one server after losing the majority",
         "Turn a stopped server into the first server of a new cluster, keeping all its data. "
-        "Commands that only the lost servers held are lost. Without --force, this explains the "
-        "risk and changes nothing.",
+        "Commands that never reached this server are lost. Without --force, the command only "
+        "explains the risk and changes nothing.",
         data="the server's data directory",
         run=_recover,
     )

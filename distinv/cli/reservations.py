@@ -69,7 +69,7 @@ def _add_ttl(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         type=duration,
         default="15m",
-        help="time from now until the reservation expires, in seconds or as 15m, 2h or 7d",
+        help="time until the reservation expires, such as 90 (seconds), 15m, 2h or 7d",
     )
 
 
@@ -127,9 +127,6 @@ def _show(options: argparse.Namespace, reservation: Reservation) -> int:
         print_json(reservation)
     else:
         if reservation.replayed:
-            say(
-                "the idempotency key was already used; showing the current state of that "
-                "reservation"
-            )
+            say("the idempotency key was already used; showing the existing reservation")
         print_reservations([reservation])
     return DONE

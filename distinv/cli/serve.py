@@ -54,8 +54,8 @@ def add_to(commands: Commands) -> None:
         "--expect",
         metavar="N",
         type=count,
-        help="wait for N servers before bootstrapping the cluster (default: use the servers that "
-        "are found)",
+        help="wait for N servers before creating the cluster (default: start with the servers "
+        "that are found)",
     )
     parser.add_argument(
         "--log",
@@ -79,19 +79,21 @@ def add_to(commands: Commands) -> None:
         help="storage plugin, such as journal or memory",
     )
     parser.add_argument(
-        "--preempt", action="store_true", help="take over leadership from a server with a lower id"
+        "--preempt",
+        action="store_true",
+        help="take over leadership if the current leader has a lower server id",
     )
     parser.add_argument(
         "--bind",
         metavar="HOST:PORT",
-        help="address to listen on (default: all interfaces with a key, otherwise loopback; "
-        "port 4747 if it is free)",
+        help="address to listen on (default: all interfaces if a key is set, otherwise "
+        "loopback; port 4747 if it is free)",
     )
     parser.add_argument(
         "--advertise",
         metavar="HOST:PORT",
-        help="with --log, the address at which clients reach this server through a published "
-        "port or NAT (default: the server's own addresses and port)",
+        help="public address of this server if it is behind NAT or port forwarding; requires "
+        "--log (default: the server's own addresses and port)",
     )
     parser.add_argument(
         "--metrics",
@@ -102,7 +104,7 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--until-stdin-closes",
         action="store_true",
-        help="also stop when standard input closes, for programs that spawn servers",
+        help="stop when standard input is closed (useful if another program starts the server)",
     )
     add_json(parser)
     add_network(parser)

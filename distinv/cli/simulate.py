@@ -24,7 +24,7 @@ def add_to(commands: Commands) -> None:
         "--seeds",
         metavar="A:B",
         type=_seeds,
-        help="run seeds A to B, excluding B (default: 100 new seeds, whose range is printed)",
+        help="run seeds A to B, excluding B (default: pick 100 new seeds and print their range)",
     )
     which.add_argument(
         "--seed", metavar="N", type=_seed, help="run a single seed and print its plan"
@@ -32,21 +32,21 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--schedule",
         metavar="NAME",
-        help="run this scripted scenario with each seed; `all` runs every scenario, and `list` "
-        "lists them",
+        help="name of a scripted scenario to run with each seed; use `all` to run every "
+        "scenario, or `list` to show their names",
     )
     parser.add_argument(
         "--set",
         metavar="NAME=VALUE",
         action="append",
         default=[],
-        help="override a setting of the plans, such as multicast=group (can be repeated)",
+        help="override a simulation setting, such as multicast=group (can be repeated)",
     )
     bug = parser.add_mutually_exclusive_group()
     bug.add_argument(
         "--canary",
         action="store_true",
-        help="inject a known bug into the core, which some seed must detect",
+        help="inject a known bug into the core, to check that the simulation detects it",
     )
     bug.add_argument("--inject-bug", "--plant", metavar="BUG", help="inject the named bug")
     many = parser.add_argument_group("multiple seeds")
@@ -69,7 +69,7 @@ def add_to(commands: Commands) -> None:
         "--faults",
         metavar="N,N",
         type=_numbers,
-        help="inject only these faults of the plan, or `none` (default: all)",
+        help="numbers of the planned faults to inject, or `none` (default: all)",
     )
     one.add_argument(
         "--diagram",

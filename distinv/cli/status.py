@@ -31,9 +31,9 @@ def add_to(commands: Commands) -> None:
         help="show the servers, their roles and their progress",
         description="Show the status of every server that can be found. `lag` is the number of "
         "log entries that a server has yet to apply. `quorum` shows how long a "
-        "server has been without a leader. Servers at the same index have the same "
-        "`state_digest`. The exit status is 3 if there is no leader or no server "
-        "responds.",
+        "server has been without a leader. Servers that have applied the same "
+        "entries have the same `state_digest`. The exit status is 3 if there is no "
+        "leader or no server responds.",
     )
     parser.add_argument(
         "--check",
@@ -44,8 +44,7 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--digest",
         action="store_true",
-        help="also show the inventory digest, which is the same at the same seq; takes seconds "
-        "for a million levels",
+        help="also show the inventory digest (slow for large inventories)",
     )
     add_client(parser)
     describe_default(parser, "--timeout", f"{STATUS_TIMEOUT_S:g}, or 10 with --digest")
@@ -72,7 +71,10 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, bool]:
-    """Return the current seq, and whether commits could be checked too."""
+    """Check that the cluster can read and commit.
+
+    Return the current seq, and whether the leader supports the commit test.
+    """
     page = await client.list_items(limit=1, timeout=timeout)
     return page.as_of, await client.check_commits(timeout=timeout)
 

@@ -52,7 +52,7 @@ def _add_catalog(commands: Commands) -> None:
         nargs="?",
         choices=("list", "put", "show", "delete"),
         default="list",
-        help="action; put creates or updates an item",
+        help="action to perform (`put` creates or updates an item)",
     )
     items.add_argument("sku", metavar="SKU", nargs="?", help="item to put, show or delete")
     items.add_argument(
@@ -72,7 +72,8 @@ def _add_catalog(commands: Commands) -> None:
         "--discontinued",
         action=argparse.BooleanOptionalAction,
         default=None,
-        help="with put, whether to stop receiving the item (default: unchanged)",
+        help="with put, mark the item as discontinued, so that it cannot be received (default: "
+        "unchanged)",
     )
     items.add_argument(
         "--if-version", type=whole, help="with put or delete, require the item to have this version"
@@ -86,20 +87,21 @@ def _add_catalog(commands: Commands) -> None:
         nargs="?",
         choices=("list", "put", "delete"),
         default="list",
-        help="action; put creates or updates a location",
+        help="action to perform (`put` creates or updates a location)",
     )
     locations.add_argument("name", metavar="NAME", nargs="?", help="location to put or delete")
     sellable = locations.add_mutually_exclusive_group()
     for flag, text in (
         (
             "--sellable",
-            "with put, allow sales from the location; this is the default, which prints a "
-            "warning if it reopens a location",
+            "with put, allow sales from the location (the default; if you omit this flag, "
+            "reopening a closed location prints a warning)",
         ),
-        ("--not-sellable", "with put, block sales from the location, as for quarantine"),
+        ("--not-sellable", "with put, block sales from the location, such as a quarantine area"),
         (
             "--if-missing",
-            "with put, create a sellable location, but leave an existing one unchanged",
+            "with put, create the location as sellable if it is missing; leave an existing "
+            "location unchanged",
         ),
     ):
         sellable.add_argument(flag, action="store_true", help=text)
@@ -121,7 +123,8 @@ def _add_queries(commands: Commands) -> None:
         help="SKUs to read in one consistent snapshot (default: list all)",
     )
     levels.add_argument(
-        "--location", help="only this location (default: main if SKUs are given, otherwise all)"
+        "--location",
+        help="show only this location (default: `main` if SKUs are given, otherwise all locations)",
     )
     levels.add_argument("--prefix", default="", help="list only SKUs that start with this prefix")
     levels.add_argument(

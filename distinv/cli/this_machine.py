@@ -31,8 +31,9 @@ def check_machine(port: int, *, local_only: bool) -> list[Finding]:
             found.append(
                 finding(
                     f"a program is bound to {host}:{at}/udp, but this machine no longer has that "
-                    "address, so the program is unreachable. If it is a distinv server, give "
-                    "the machine a static address or start the server without --bind"
+                    "address, so the program is unreachable. If the program is a distinv "
+                    "server, give the machine a static address or start the server without "
+                    "--bind"
                 )
             )
     return found

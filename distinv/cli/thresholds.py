@@ -35,8 +35,8 @@ def add_to(commands: Commands) -> None:
         "point",
         nargs="+",
         metavar="SKU=QUANTITY",
-        help="an item and the available quantity at which it counts as low; SKU=none removes "
-        "the reorder point",
+        help="an item and its reorder point (the available quantity at which stock is low); use "
+        "SKU=none to remove the reorder point",
     )
     add_metadata(point)
 

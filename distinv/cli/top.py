@@ -56,7 +56,9 @@ def add_to(commands: Commands) -> None:
         "--interval", metavar="SECONDS", type=positive, default=0.5, help="time between updates"
     )
     add_client(parser)
-    describe_default(parser, "--timeout", "10, and 60 to load the stock when printing once")
+    describe_default(
+        parser, "--timeout", "10 seconds, or 60 seconds to load the stock for a one-time report"
+    )
     parser.set_defaults(run=run)
 
 

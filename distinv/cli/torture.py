@@ -35,9 +35,9 @@ def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "torture",
         help="test real servers with injected faults",
-        description="Start real servers, then kill, pause, partition and starve them while "
-        "clients run, and check every response. With --check, verify a previously "
-        "recorded history instead.",
+        description="Start real servers and clients, inject faults (kills, pauses, network "
+        "partitions, full disks), and check every response. With --check, verify a "
+        "previously recorded history instead.",
     )
     parser.add_argument(
         "--duration", metavar="SECONDS", type=positive, default=60.0, help="length of the run"
@@ -103,14 +103,15 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--log",
         choices=("postgresql", "nats"),
-        help="keep the log on three local nodes of this service, and inject faults into them too",
+        help="store the shared log in a local three-node cluster of this service, and inject "
+        "faults into those nodes too",
     )
     parser.add_argument(
         "--inject-bug",
         "--plant",
         metavar="BUG",
         default="",
-        help="inject the named bug into the servers; the run must then fail",
+        help="inject the named bug into the servers; the run is then expected to fail",
     )
     parser.add_argument(
         "--namespaces",

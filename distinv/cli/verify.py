@@ -29,7 +29,9 @@ def add_to(commands: Commands) -> None:
         help="a server's data directory, or the database file of an InventoryStore",
     )
     parser.add_argument(
-        "--log", metavar="URL", help="also check that this shared log holds the store's last record"
+        "--log",
+        metavar="URL",
+        help="also check that the shared log at this URL contains the store's last record",
     )
     add_json(parser)
     parser.set_defaults(run=_verify)
@@ -59,7 +61,8 @@ def _verify(options: argparse.Namespace) -> int:
     if found.problems:
         say(
             f"{what}, {len(found.problems)} differences: this store is damaged. Verify the other "
-            "servers, then restart this one with an empty directory so that it copies their data"
+            "servers. Then restart this server with an empty directory, so that it copies the "
+            "data from them"
         )
     else:
         say(f"{what}, no differences")

@@ -42,23 +42,27 @@ def add_to(commands: Commands) -> None:
         commands, "watch", _watch, "print every change as it happens, until Ctrl-C"
     )
     parser.epilog = (
-        "With --json, each change is printed on its own line, with the token for resuming after it."
+        "With --json, each change is printed on its own line. Each line includes a token that "
+        "you can pass to --after to resume."
     )
     parser.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
     parser.add_argument("--location", help="only changes at this location")
     parser.add_argument(
-        "--kind", metavar="KIND,…", help="only these kinds of change, such as ship,expire,low_stock"
+        "--kind",
+        metavar="KIND,…",
+        help="show only these kinds of change, such as ship,expire,low_stock",
     )
     parser.add_argument(
         "--after",
         metavar="TOKEN|SEQ",
         type=_token_or_seq,
-        help="start after this token or seq, however old it is (default: start now)",
+        help="show the changes after this token or seq, even if it is old (default: only new "
+        "changes)",
     )
     parser.add_argument(
         "--progress",
         action="store_true",
-        help="also print the current position while nothing changes",
+        help="print the current position periodically, even if nothing changes",
     )
     parser.add_argument(
         "--limit",
@@ -134,8 +138,8 @@ def _print_object(change: Change | Progress) -> None:
 def _add(table: RunningTable, change: Change | Progress) -> None:
     """Add the rows for one change to the table.
 
-    Each ledger entry gets a row, as does each level that changed without an entry. If there are no
-    such rows, each subject of the change gets one.
+    There is one row for each ledger entry, and one for each level that changed without a ledger
+    entry. A change that affects no stock gets one row for each of its subjects.
     """
     from distinv.model import Item, LowStock, Progress
 

@@ -69,21 +69,21 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--trust-proxy",
         action="store_true",
-        help="give the rights of --key to proxied requests too; the proxy must authenticate "
-        "every request",
+        help="let proxied requests without a credential use the rights of --key; the proxy must "
+        "then authenticate every request",
     )
     parser.add_argument(
         "--allow-host",
         metavar="NAME",
         action="append",
         default=[],
-        help="additional Host name to accept for /metrics and for requests without a credential "
-        "(can be repeated)",
+        help="also accept this name in the Host header, which is checked for /metrics and for "
+        "requests without a credential (can be repeated)",
     )
     parser.add_argument(
         "--no-page",
         action="store_true",
-        help="serve only the API, without the live page and its copy of the stock",
+        help="serve only the API; do not serve the live page or keep the stock in memory",
     )
     add_monitoring(parser)
     add_client(parser)
@@ -135,11 +135,11 @@ def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
             )
     if not needs_credential:
         risk = (
-            "this includes proxied requests (--trust-proxy), so the proxy must authenticate "
-            "every request"
+            "with --trust-proxy this also applies to proxied requests, so the proxy must "
+            "authenticate every request"
             if options.trust_proxy
-            else "proxies and tunnels cannot always be detected, so use --credentials-only "
-            "behind one"
+            else "use --credentials-only behind a proxy or tunnel, because these cannot always "
+            "be detected"
         )
         LOGGER.warning("requests without a credential have the rights of this process; %s", risk)
     hosts = *LOOPBACK_HOSTS, listen_address(options.bind)[0], *options.allow_host

@@ -143,7 +143,10 @@ class ParsedNumber(msgspec.Struct, frozen=True):
 
 
 def exact(number: float) -> str:
-    """Format a numeric cell as text, with a `=` prefix to show that `.` is the decimal point."""
+    """Format a numeric cell as text.
+
+    The `=` prefix tells the parser that `.` is the decimal point.
+    """
     return f"={Decimal(repr(number)):f}"
 
 

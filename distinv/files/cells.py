@@ -37,7 +37,10 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
     problem: str = ""
     """Description of the parse error, or empty if the row is well formed."""
     quoted: bool = False
-    """Whether the row looks machine-generated (a quoted first cell, or an exported workbook)."""
+    """Whether a program seems to have written the row.
+
+    This is assumed if the first cell is quoted, or if distinv exported the workbook.
+    """
 
 
 Rows: TypeAlias = Callable[[int, int], Iterator[CellRow]]
@@ -143,9 +146,9 @@ def _csv_rows(lines: _Lines, separator: str, heading: int, width: int) -> Iterat
             if is_odd and all(len(each) == width for each in apart):
                 last = at + len(taken) - 1
                 problem = (
-                    f"the quotation marks in lines {at} and {last} join everything between them "
-                    "into one cell; if these lines are separate rows, write each quotation mark "
-                    'as ""'
+                    f"the quotation marks in lines {at} and {last} turn all the text between "
+                    "them into one cell; if these lines are separate rows, write each quotation "
+                    'mark as ""'
                 )
                 yield from [CellRow(at + nth, each, problem) for nth, each in enumerate(apart)]
                 continue
@@ -274,7 +277,7 @@ def _array(file: TextIO) -> Iterator[CellRow]:
 
 
 def _is_truncated(error: Exception, length: int) -> bool:
-    """Return whether the parse error may only mean that the buffer ends within a value."""
+    """Return whether the parse error may be caused by a value that continues past the buffer."""
     if not isinstance(error, json.JSONDecodeError):
         return False
     return error.pos > length - 10 or error.msg.startswith("Unterminated")

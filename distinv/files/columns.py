@@ -130,7 +130,7 @@ _NO_LOCATION = words_of(
     farbe grosse prix cout categorie marque fournisseur poids precio coste categoria marca proveedor
     prezzo costo fornitore prijs merk leverancier"""
 )
-"""Headings that are not location names, for files with one column per location."""
+"""Common headings that must not be mistaken for location names."""
 
 SCANNER_HEADINGS = words_of(
     """time date datetime timestamp zeit datum uhrzeit heure fecha hora data ora shelf regal user
@@ -142,7 +142,7 @@ _LOTS = words_of(
     """lot lots lotno lotnumber lotserialnumber batch batchno batchnumber serial serialnumber charge
     chargennummer bin binname binlocation lagerplatz regal shelf expirydate mhd"""
 )
-"""Headings that indicate lots, serial numbers or bins, where several lines add up to one level."""
+"""Headings for lots, serial numbers and bins. In such files, several lines add up to one level."""
 
 _OTHER_COLUMNS = frozenset().union(
     *[group for column, groups in _GROUPS.items() if column != "location" for group in groups]
@@ -176,7 +176,9 @@ class Columns:
     """Positions of the recognized columns in a row, counted from 0."""
 
     cells: Mapping[str, tuple[int, ...]] = Factory(dict)
-    """Candidate cell positions by column name. The first non-empty cell is used."""
+    """Maps each column name to the positions that may hold its value. The first non-empty cell
+    wins.
+    """
     by_location: Mapping[str, tuple[int, ...]] = Factory(dict)
     """Cell positions by location, for files with one column per location."""
     unused: tuple[int, ...] = ()
@@ -186,7 +188,9 @@ class Columns:
     has_lots: bool = False
     """Whether several lines for the same level are added up."""
     guesses_locations: bool = False
-    """Whether the location column was guessed from a synonym, and so might hold shelves instead."""
+    """Whether the location column was only guessed from its heading. It might contain shelf
+    names.
+    """
 
     def satisfies(self, wanted: Wanted) -> bool:
         found = set(self.cells) | ({"on_hand"} if self.by_location else set())
@@ -319,9 +323,10 @@ def _find(column: str, headings: Sequence[object], free: Iterable[int]) -> int |
 def _locations(
     headings: Sequence[object], free: Sequence[int], locations: Sequence[str], *, create: bool
 ) -> dict[str, tuple[int, ...]]:
-    """Find the columns that are named after locations, ignoring any column with their total.
+    """Find the columns that are named after locations. A column that totals them is ignored.
 
-    Raises InvalidRequest if a column is ambiguous or may name a location that does not exist.
+    Raises InvalidRequest if a column is ambiguous, or if its heading looks like an unknown
+    location.
     """
     known = _by_heading(locations)
     names = {at: heading_of(headings[at]) for at in free if headings[at] not in KNOWN}
@@ -336,9 +341,9 @@ def _locations(
             return {}
         one, other = str(headings[at]), str(headings[amounts[0]])
         raise InvalidRequest(
-            f"column {one!r:.60} is named after a location, so column {other!r:.60} is "
-            "ambiguous: it could be the stock at that location or a total. Map it explicitly, "
-            f"or ignore it with columns={{{other!r}: ''}} (--map {other + '='!r})."
+            f"column {other!r:.60} is ambiguous: it could be a total, or the stock at the "
+            f"location that column {one!r:.60} is named after. Map the column explicitly, or "
+            f"ignore it with columns={{{other!r}: ''}} (--map {other + '='!r})."
         )
     if not found:
         return {}
@@ -377,7 +382,7 @@ def _system_of(known: Sequence[str], wanted: Wanted) -> System | None:
 
 
 def other_kind_hint(headings: Sequence[object], wanted: Wanted) -> str:
-    """Return a hint if the headings match a known export that needs another kind of import."""
+    """Suggest another kind of import if the headings show that the user chose the wrong kind."""
     known = {heading_of(each) for each in headings}
     for system in SYSTEMS:
         if system.signature <= known and system.subject != wanted.subject:

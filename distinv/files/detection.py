@@ -171,9 +171,10 @@ def _without_headings(
     options: ReadingOptions,
     locations: Sequence[str],
 ) -> Table:
-    """Return the table for a file without headings, which has user-listed columns or barcode scans.
+    """Return the table for a file without headings.
 
-    Raises InvalidRequest if the file has neither.
+    The user must have listed the columns, or the file must contain barcode scans. Otherwise this
+    raises InvalidRequest.
     """
     first = {name: next(rows(0, 0), None) for name, rows in candidates.items()}
     filled = {name: row for name, row in first.items() if row is not None}

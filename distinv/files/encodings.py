@@ -28,7 +28,10 @@ _NOT_FOR_FILES = ("idna", "punycode", "raw-unicode-escape", "undefined", "unicod
 """Python codecs that are rejected because they take quadratic time or produce lone surrogates."""
 
 _WORD = re.compile(r"(?<![^\s;,|\"])[^\s;,|\"]*[^\x00-\x7f][^\s;,|\"]*")
-"""A word with a non-ASCII character. Without the lookbehind, a long word takes quadratic time."""
+"""Matches a word that contains a non-ASCII character.
+
+The lookbehind keeps the matching time linear for long words.
+"""
 _NOT_WESTERN = re.compile(
     # These patterns suggest that another code page was decoded as Windows-1252: a symbol between or
     # after letters, a capital after a lowercase letter, or three accented letters in a row.
@@ -45,11 +48,11 @@ class Content:
     encoding: str
     """Name of the text encoding, or empty for a spreadsheet."""
     digest: str
-    """Hexadecimal SHA-256 of the file's bytes and the purpose of the import."""
+    """SHA-256 digest, in hexadecimal. It covers both the file's bytes and the import's purpose."""
     start: str = ""
     """The first characters of the file."""
     note: str = ""
-    """Note for the import report if the encoding was guessed."""
+    """Message that tells the user which encoding was guessed, if any."""
 
 
 def inspect_file(path: Path, purpose: str, encoding: str | None) -> Content:
@@ -164,4 +167,7 @@ def _western(sample: bytes) -> tuple[str, str]:
             "(--encoding cp1252) for Western European Windows, cp1250 for Central European, "
             "cp1251 for Cyrillic, cp850 for DOS, or mac_roman, gb18030 or shift_jis."
         )
-    return "cp1252", f"read as Windows-1252; check that this word looks right: {words[0]:.40}"
+    return (
+        "cp1252",
+        f"read as Windows-1252; check that this word was decoded correctly: {words[0]:.40}",
+    )

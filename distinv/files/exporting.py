@@ -66,7 +66,9 @@ class ConsistentExport:
                 "for_excel and separator cannot be used with jsonl; use csv instead"
             )
         if what not in COLUMNS:
-            raise InvalidRequest(f"what must be {' or '.join(COLUMNS)}, not {what!r:.60}")
+            raise InvalidRequest(
+                f"the argument 'what' must be {' or '.join(COLUMNS)}, not {what!r:.60}"
+            )
         self.what: ExportKind = "levels" if what == "levels" else "items"
         self._path = Path(path)
         if not self._path.name:
@@ -133,7 +135,9 @@ class ConsistentExport:
         return self._for_excel and self.what == "levels"
 
     def describe(self, items: Iterable[ItemRow | Item], as_of: int) -> None:
-        """Record the names, units and scales of items. The history replay keeps them up to date."""
+        """Store the names, units and scales of items. Replaying later changes keeps them
+        current.
+        """
         if self.first_seq is None:
             self.first_seq = as_of
         rows = [(item.sku, item.name, item.unit, item.scale) for item in items]
@@ -204,7 +208,7 @@ class ConsistentExport:
 
 
 def _text_of(item: Item | ItemRow) -> str:
-    """Encode an item's columns other than the SKU as JSON.
+    """Encode all of an item's fields except the SKU as JSON.
 
     Unset attributes and flags become null.
     """

@@ -20,7 +20,7 @@ PAUSE_ROWS = 5_000
 
 
 class FirstPass:
-    """Spools the rows to be applied, and records rejected and ignored lines in the tally."""
+    """Stores the valid rows in the spool, and records rejected and ignored lines in the tally."""
 
     def __init__(self, table: Table, kind: FileKind, tally: Tally, spool: Spool) -> None:
         self.table = table
@@ -84,7 +84,7 @@ class FirstPass:
         """Return the row's order reference, inheriting the previous row's if it has none."""
         if "reference" not in row.values and last and not row.problem and not self.table.is_json:
             row.values["reference"] = last
-            self.notes["lines without a reference were assigned to the order above them"] = None
+            self.notes["lines without an order reference were added to the preceding order"] = None
         return str(row.values.get("reference", last))[:INHERITED_CHARS]
 
     def _is_cancelled(self, row: Row) -> bool:
@@ -121,7 +121,7 @@ class FirstPass:
         return each
 
     def _note_assumptions(self, row: ImportRow) -> None:
-        """Note values that are taken literally but that the user may have meant differently."""
+        """Add a note to the report if the user may have meant a value differently."""
         item = row.item
         if (
             item is not None
@@ -129,8 +129,8 @@ class FirstPass:
             and (item.unit or "").casefold() in FRACTIONAL_UNITS
         ):
             self.notes[
-                f"items measured in {item.unit} allow only whole numbers unless you add a scale "
-                "column"
+                f"items measured in {item.unit} allow only whole numbers; add a 'scale' column "
+                "to allow decimals"
             ] = None
         if row.quantity < 0 or row.written:
             self._has_signs = True

@@ -74,8 +74,8 @@ async def import_file(
         # A rerun would have to look up the skipped lines in the history, which works only with a
         # single cluster.
         raise InvalidRequest(
-            "an import into a partitioned inventory cannot skip lines or write them to a file; "
-            "find the invalid lines with a dry run and correct them"
+            "an import into a partitioned inventory cannot skip invalid lines or write them to "
+            "a file; use a dry run to find the invalid lines, and correct them first"
         )
     stocktake = None if count is None else await backend.query(query_builders.get_count(count))
     file_kind = kind_of(kind, stocktake)
@@ -143,9 +143,9 @@ async def _validate(
     strict: bool,
     dry_run: bool,
 ) -> None:
-    """Check the file's SKUs and locations and preview the changes, before anything is sent.
+    """Check the file's SKUs and locations, and preview the changes. This sends no commands.
 
-    If `strict` is true, also reject the lines that the current stock cannot cover.
+    If `strict` is true, also reject lines that need more stock than is available.
     """
     names = await backend.run_blocking(partial(job.names, locations))
     if len(names.items) > SINGLE_LOOKUPS_MAX:
@@ -216,7 +216,7 @@ async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool
 
 
 async def _consume_key(backend: Backend, job: Import, number: int) -> None:
-    """Consume the idempotency key of a batch. See `Import.placeholder`."""
+    """Use up the idempotency key of a skipped batch. See `Import.placeholder`."""
     call = job.placeholder(number)
     if call is not None:
         with suppress(IdempotencyKeyReused):
@@ -226,7 +226,7 @@ async def _consume_key(backend: Backend, job: Import, number: int) -> None:
 async def _complete_batch(
     backend: Backend, job: Import, batch: Batch, begun: Any, *, skip: bool
 ) -> None:
-    """Wait for a batch, retrying until it is applied or its rejected lines are known."""
+    """Wait for the result of a batch, and retry until each of its lines is applied or rejected."""
     attempts = 1
     rest: Batch | None = batch
     while rest is not None:

@@ -75,16 +75,19 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
 
 
 class NothingToDo(Exception):
-    """Raised for a row that has no effect. The message completes the phrase "ignored 3 lines …"."""
+    """Raised for a row that has no effect. The message is a reason, such as "without a
+    quantity".
+    """
 
 
 # --- cell values ------------------------------------------------------------------------------
 
 
 def _amount(row: Row, column: str) -> tuple[int, str]:
-    """Return `(quantity, "")` for an integer, or `(0, text)` for a value to be interpreted later.
+    """Read a quantity cell.
 
-    Raises InvalidQuantity if the cell cannot be a number.
+    Return `(quantity, "")` for an integer. For any other value, return `(0, text)`; the text is
+    parsed later. Raises InvalidQuantity if the cell cannot be a number.
     """
     value = row.values.get(column)
     if type(value) is int:
@@ -189,8 +192,8 @@ def _reader_of(
 ) -> Callable[[Row], ImportRow]:
     """Return a parser for rows that have a quantity in `column`.
 
-    `location` is the default location and, if `only` is true, the only one allowed. If `needed` is
-    true, a row without a quantity is rejected rather than ignored.
+    `location` is the default location. If `only` is true, other locations are rejected. If `needed`
+    is true, a row without a quantity is rejected rather than ignored.
     """
 
     def read(row: Row) -> ImportRow:
@@ -399,7 +402,7 @@ def kind_of(name: str, count: Count | None) -> FileKind:
     """Return the kind of import called `name`, or raise InvalidRequest."""
     if (name == "count") != (count is not None):
         raise InvalidRequest(
-            "kind='count' and the count argument (the stocktake) must be used together"
+            "kind='count' requires the count argument, which cannot be used with any other kind"
         )
     if count is not None:
         return FileKind(

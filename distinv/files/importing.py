@@ -94,8 +94,8 @@ class Import:
     ) -> None:
         """Set up the import.
 
-        `keeps_problems` is passed to `Tally`. `claims` are the claims of the caller's credential,
-        or None if there is no credential.
+        `keeps_problems` is passed to `Tally`. `claims` holds the caller's name and rights, or is
+        None if the caller has no credential.
         """
         self._claims = claims
         self.kind = kind
@@ -112,17 +112,18 @@ class Import:
         self._spool = Spool()
         self.first_pass = FirstPass(table, kind, self.tally, self._spool)
         self._names: Names
-        """Set by `names`."""
+        """The SKUs and locations in the file. The `names` method sets this attribute."""
         self._units: Units
-        """Set by `validate`."""
+        """Converter for the file's quantities. It is created in `validate`."""
         self.preview = Preview(kind.name, checks_stock=False)
         self.has_preview = False
         self.is_rerun = False
-        """Whether an earlier run applied part of this import. Its items may since have been
-        deleted.
+        """Whether an earlier run applied part of this import.
+
+        Some items in the file may have been deleted since that run.
         """
         self.has_id_conflict = False
-        """Whether an earlier run with this id sent different rows. If so, nothing more is sent."""
+        """Whether an earlier run used this import id for different rows, which stops the import."""
         self._seq = 0
 
     def close(self) -> None:
@@ -265,7 +266,7 @@ class Import:
                 yield Batch(number, ())
 
     def new_items(self, batch: Batch) -> list[str]:
-        """Return the SKUs that must be created before this batch of levels is sent."""
+        """Return the SKUs in this batch whose items must be created first."""
         if self.kind.name != "set" or not self._names.has_new:
             return []
         skus = dict.fromkeys(row.sku for row in batch.rows)
@@ -286,11 +287,14 @@ class Import:
         return calls.together(operations, key)
 
     def placeholder(self, number: int) -> Call[Accepted] | None:
-        """Return a no-op command that consumes the idempotency key of a skipped batch.
+        """Return a no-op command that uses up the idempotency key of a skipped batch.
 
-        The batch's rows go to the file of rejected lines, so a rerun must not apply them as well.
-        Batch number 0 marks the import as started. Returns None if the import uses no keys, imports
-        items, or mentions no existing item.
+        The skipped rows are written to the file of rejected lines, and the user imports that file
+        separately. A rerun must therefore not apply them. Batch number 0 marks the import as
+        started.
+
+        Return None for an import of items, for an import without keys, and for a file that mentions
+        no existing item.
         """
         known = next((sku for sku, item in self._names.items.items() if item is not None), None)
         if known is None or self.kind.name == "items" or not self.has_keys:
@@ -390,7 +394,7 @@ class Import:
         return evolve(batch, rows=rest) if rest else None
 
     def reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """Record a batch's outcome when an earlier run sent different rows under the same key."""
+        """Record the outcome of a batch whose key was already used for different rows."""
         affected = _affected_keys(effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
         (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]
@@ -402,8 +406,8 @@ class Import:
         for row in batch.rows:
             if self.has_id_conflict:
                 message = (
-                    f"import id {self.import_id!r} was already used for different rows (from "
-                    "another file, other options or an older version of distinv); check the "
+                    f"import id {self.import_id!r} was already used for different rows; the "
+                    "file, the options or the distinv version may have changed. Check the "
                     "ledger to see which lines are missing"
                 )
                 self.tally.reject(row.line, IdempotencyKeyReused.code, message)

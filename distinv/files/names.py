@@ -46,8 +46,8 @@ class Names:
         self.items: dict[str, ItemRow | None] = dict.fromkeys(skus)
         """The item for each SKU, or None if it has not been found.
 
-        Only `unit`, `scale` and `discontinued` are reliable, because items that agree in these
-        fields may share one `ItemRow`.
+        Read only `unit`, `scale` and `discontinued` from these rows. Items with equal values in
+        these fields may share one `ItemRow`, so the other fields can be wrong.
         """
         self._shared_rows: dict[str, ItemRow] = {}
         self._found = 0
@@ -56,7 +56,7 @@ class Names:
         self.aliases: dict[str, str] = {}
         """Maps SKUs to existing SKUs that differ only in padding or Unicode normalization."""
         self._similar: dict[str, str | None] = {}
-        """Maps the folded form of each new SKU to a similar existing SKU, if there is one."""
+        """Maps each new SKU (normalized) to a similar existing SKU, or to None."""
         by_name = {location.name: location for location in existing}
         self._folded_locations = {folded(name): name for name in by_name}
         self.unsellable = frozenset(
@@ -77,7 +77,7 @@ class Names:
                 known[sku] = item if special else self._shared_rows.setdefault(item.unit, item)
 
     def note_similar(self, items: Iterable[ItemRow]) -> None:
-        """Record which of these existing items resemble a new SKU. Call this after `note_known`."""
+        """Find existing items whose SKU resembles a new SKU. Call this after `note_known`."""
         similar = self._similar
         if not similar:
             similar.update((folded(sku), None) for sku in self.new)
@@ -160,7 +160,9 @@ class Names:
         return items, locations
 
     def _prose_skus(self) -> frozenset[str]:
-        """Return the new SKUs that look like prose, unless such SKUs are normal for this file."""
+        """Return the new SKUs that look like sentences. Return none if such SKUs are common
+        here.
+        """
         found = [sku for sku in self.items if sku.count(" ") > 1 or sku.endswith(":")]
         is_usual = 3 * len(found) > len(self.items) or not all(map(self.is_new, found))
         return frozenset(() if is_usual else found)

@@ -34,9 +34,11 @@ class Preview:
         self.needs_levels = kind == "set" or (checks_stock and kind in ("adjust", "orders"))
         self._checks_stock = checks_stock
         self._levels: dict[Key, tuple[int, int]] = {}
-        """On-hand and available quantities by level. For `set`, only the current rows are kept."""
+        """On-hand and available quantity of each level. A `set` import keeps only the levels in
+        use.
+        """
         self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)
-        """Net change by location and SKU. Not used for `set`, whose rows are independent."""
+        """Net stock change by location and SKU. Imports of kind `set` do not use this."""
         self._set: list[tuple[int, str, str, int, int]] = []
         """The largest changes of a `set` import, as (size, SKU, location, before, after)."""
         self._changed = 0
@@ -112,12 +114,16 @@ class Preview:
         )
 
     def largest(self) -> list[Key]:
-        """Return the levels that change the most. The caller must load them for `changes`."""
+        """Return the keys of the levels that change the most. Load these and pass them to
+        `changes`.
+        """
         keys = ((sku, location) for location, moved in self._moved.items() for sku in moved)
         return nlargest(LARGEST, keys, key=lambda key: abs(self._moved[key[1]][key[0]]))
 
     def changes(self, levels: Iterable[LevelRow]) -> tuple[LevelChange, ...]:
-        """Return the largest changes, given the current values of the levels named by `largest`."""
+        """Return the largest changes. `levels` holds the current stock for the keys from
+        `largest`.
+        """
         if self._kind == "set":
             return tuple([LevelChange(*change[1:]) for change in self._set])
         found = [

@@ -18,8 +18,8 @@ def write_rejected(
 ) -> None:
     """Write the rejected lines as CSV, with an extra column for the error message.
 
-    `rejected` maps line numbers to messages. `in_units` says that 2 was read as 2 kg for an item
-    measured in kg. Raises StorageError if writing fails.
+    `rejected` maps line numbers to messages. `in_units` is true if quantities were read in the
+    item's unit, such as kg. Raises StorageError if writing fails.
     """
     headings = [as_text(heading) for heading in table.headings]
     rows = _rows(table, rejected, in_units=in_units)
@@ -31,7 +31,10 @@ def write_rejected(
 
 
 def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
-    """Yield the rejected rows, filling in the order reference and units implied by other lines."""
+    """Yield the rejected rows, with order references and units filled in.
+
+    In the original file, a row may have taken these values from other lines.
+    """
     (reference, *_) = table.columns.cells.get("reference", (None,))
     (amount, *_) = table.columns.cells.get(table.wanted.amount, (None,))
     order = ""

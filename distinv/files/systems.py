@@ -23,13 +23,16 @@ class System:
     """The export format of one shop system, mapped to distinv's columns."""
 
     name: str
-    """Description of the format, which completes the phrase "read as …"."""
+    """Name of the format as shown to the user, such as "a Magento stock source export"."""
     signature: frozenset[str] = field(converter=words_of)
     columns: Mapping[str, Sequence[str]] = field(converter=_headings)
     """Candidate headings for each distinv column. The first non-empty cell is used."""
     subject: Literal["stock", "orders"] = "stock"
     by_location: Sequence[str] = ()
-    """Heading prefixes that are followed by a location name. The first non-empty cell is used."""
+    """Prefixes of per-location headings, such as `inventory_` in `inventory_Harbour`.
+
+    If several columns match one location, the first non-empty cell is used.
+    """
     code_in: Literal["cell", "brackets", "bar"] = "cell"
     """Format of the SKU cell: `SKU` (cell), `[SKU] Name` (brackets) or `SKU | Name` (bar)."""
     has_lots: bool = False

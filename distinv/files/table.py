@@ -18,13 +18,13 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN
 
 _SAMPLED_ROWS = 1_000
-"""Number of rows whose unused columns are checked for decimal separators and location names."""
+"""Number of rows to sample when searching unused columns for prices and location names."""
 _READERS_MAX = 256
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
 """Maximum length of a value that a row inherits from an earlier row.
 
-A longer value is truncated. It is then still too long to be valid, but is cheap to reject in each
-row.
+Longer values are truncated to this length. The truncated value still fails validation, but checking
+it in every row is cheap.
 """
 
 
@@ -115,9 +115,10 @@ def _first(cells: Sequence[Any], positions: Sequence[int]) -> Any:
 
 
 def _by_location(row: Row, columns: Columns, cells: Sequence[Any], written: int) -> Iterator[Row]:
-    """Yield one row per location column, or a single row if the line has no such cells.
+    """Split a line into one row per location column.
 
-    `written` is the number of cells that the line actually has. Later columns are skipped.
+    `written` is the number of cells in the line. Columns beyond the end of the line are skipped. If
+    that leaves no location column, yield a single row.
     """
     present = [each for each in columns.by_location.items() if min(each[1]) < written]
     for location, positions in present or [next(iter(columns.by_location.items()))]:
@@ -141,7 +142,10 @@ _IN_BRACKETS = re.compile(r"\[([^\]]+)\]\s*(.*)", re.DOTALL)
 
 
 def _correct_values(values: dict[str, Any], columns: Columns, name: str) -> str:
-    """Normalize a shop system's values, and return the product name for variants to inherit."""
+    """Normalize the values in a row that a shop system exported.
+
+    Return the product name, so that the product's variants in later rows can inherit it.
+    """
     system = columns.system
     assert system is not None
     code = str(values.get("sku", ""))
@@ -178,7 +182,7 @@ class Table:
     is_literal: bool = False
     """Whether the file is machine-generated, so that its values are taken literally."""
     is_export: bool = False
-    """Whether the file is a distinv export, so that new names are not suspected of being typos."""
+    """Whether distinv exported the file. If so, new names are not checked for typos."""
     is_json: bool = False
     is_listed: bool = False
     """Whether the user listed the columns because the file has no headings."""
@@ -188,7 +192,9 @@ class Table:
     """Notes for the import report on how the file was read."""
     digest: str = ""
     _readers: dict[tuple[str, ...], RowReader] = field(factory=dict)
-    """Cache of readers by key set, since each JSON object may have different keys."""
+    """Cached row readers, one for each set of JSON keys. Objects in one file can have different
+    keys.
+    """
     _unused_keys: dict[str, None] = field(factory=dict)
     _has_plain_keys: bool = True
 
@@ -197,7 +203,7 @@ class Table:
 
     @property
     def is_plain(self) -> bool:
-        """Whether all the columns in use have distinv's own column names as their headings."""
+        """Whether every imported column has one of distinv's standard headings."""
         return self._has_plain_keys if self.is_json else self._reader.is_plain
 
     @property
@@ -288,9 +294,9 @@ class Table:
     def _check_unused(
         self, columns: Columns, cells: Sequence[Any], other_locations: frozenset[str]
     ) -> None:
-        """Check the ignored columns for decimal separators.
+        """Look for clues to the decimal separator in the columns that are not imported.
 
-        Raises InvalidRequest if an ignored column contains a location name.
+        Raises InvalidRequest if such a column contains a location name.
         """
         for at in columns.unused:
             if type(cells[at]) is not str or not cells[at]:

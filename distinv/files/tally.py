@@ -12,7 +12,10 @@ ERRORS_KEPT = 1_000
 
 class Tally:
     def __init__(self, *, keeps_problems: bool) -> None:
-        """If `keeps_problems` is true, keep every error message, even beyond the report's limit."""
+        """Create an empty tally.
+
+        If `keeps_problems` is true, keep all error messages, not only those shown in the report.
+        """
         self.keeps_problems = keeps_problems
         self.rejected: dict[int, str] = {}
         """Error messages of the rejected lines, by line number."""
@@ -21,7 +24,7 @@ class Tally:
         self.invalid_orders: set[str] = set()
         """References of the orders that have an invalid line."""
         self.scans: dict[int, int] = {}
-        """Number of file lines merged into a row, by the row's line number. The default is 1."""
+        """For each merged row, the number of file lines that it combines. Keyed by line number."""
         self.applied = 0
         self.replayed = 0
         self._errors: list[LineError] = []
@@ -34,7 +37,9 @@ class Tally:
                 self._errors.append(LineError(line, code, message))
 
     def ignore(self, line: int, reason: str) -> None:
-        """Mark a line as ignored. `reason` completes the phrase "ignored 3 lines …"."""
+        """Mark a line as ignored. `reason` is a phrase for the report, such as "without a
+        quantity".
+        """
         if line not in self.rejected:
             self.ignored[line] = reason
 

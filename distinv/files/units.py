@@ -26,9 +26,9 @@ class Units:
     ) -> None:
         """Set up the conversion for one file.
 
-        `in_units` says whether 25 means 25 kg for an item measured in kg; None infers this from the
-        file. `is_plain` says that the file uses distinv's own headings, so that its numbers default
-        to smallest units.
+        If `in_units` is true, 25 means 25 kg for an item measured in kg. If it is None, the unit is
+        inferred from the file. `is_plain` is true if the file uses distinv's own headings.
+        Quantities in such a file are in the smallest unit by default.
         """
         self._number_format = number_format
         self._items = items
@@ -38,10 +38,12 @@ class Units:
         self.in_units = in_units
         self._is_plain = is_plain
         self.note = ""
-        """Note for the import report if a unit was assumed."""
+        """Message that tells the user which unit the import assumed, if any."""
 
     def infer_unit(self, rows: Iterable[ImportRow]) -> None:
-        """Infer `in_units`, which is true if any item with decimals has a fractional quantity."""
+        """Set `in_units` if the file gives a fractional quantity for an item that allows
+        decimals.
+        """
         if self.in_units is not None or not self.scaled_items:
             return
         for row in rows:
@@ -102,9 +104,9 @@ class Units:
                     "(--no-in-units) for the smallest unit"
                 )
             self.note = (
-                "quantities of items with decimals were read in the smallest unit, so 1 of "
-                f"{row.sku!r} is {10**-item.scale:.{item.scale}f} {item.unit}; use --in-units to "
-                f"read it as 1 {item.unit}"
+                "quantities of items with decimals were read in the smallest unit: for "
+                f"{row.sku!r}, 1 means {10**-item.scale:.{item.scale}f} {item.unit}. Use "
+                f"--in-units if 1 should mean 1 {item.unit}"
             )
         quantity = written.times(item.scale if in_units else 0)
         if quantity is None:

@@ -19,16 +19,19 @@ from typing import IO, Any, Literal, TypeAlias
 from zipfile import BadZipFile, ZipFile
 
 UNPACKED_BYTES_MAX = 1 << 30
-"""Maximum unpacked size of a workbook. The largest export, a full sheet, needs about a third."""
+"""Maximum unpacked size of a workbook. This is about three times the largest possible export."""
 COMPRESSION_MAX = 200
 """Maximum compression ratio. Real workbooks have a ratio of 5 to 50, zip bombs about 1,000."""
 SMALL_BYTES = 8 << 20
-"""Unpacked size up to which any compression ratio is accepted."""
+"""Workbooks that unpack to this size or less are exempt from the compression ratio limit."""
 MEMORY_BYTES_MAX = 2 << 30
 SHEET_ROWS_MAX = 1 << 20
 SHEETS_MAX = 256
 EXPORTED_AT = datetime(2000, 1, 1)
-"""The fixed modification time of every export. A spreadsheet program changes it when saving."""
+"""Modification time that distinv writes into every exported workbook.
+
+A different time shows that a spreadsheet program has saved the file since.
+"""
 TOO_LARGE = (
     "its content is far larger than the file size suggests. Delete stray cells and repeated "
     "rows below or beside the table (Ctrl+End finds the last cell), or save the table as CSV "
@@ -40,10 +43,13 @@ _CELL_BYTES = 32
 _CHUNK_ROWS = 1_000
 
 Record: TypeAlias = tuple[Literal["export", "sheet", "rows", "error", "end"], Any]
-"""A (kind, value) message from the loader.
+"""A message from the loader process, as a (kind, value) pair. The kinds are:
 
-`export` says that distinv wrote the file. `sheet` names the next sheet. `rows` carries a pickled
-list of (line, cells) pairs. `error` gives the reason why loading stopped. `end` marks success.
+- `export`: distinv wrote the file.
+- `sheet`: the name of the next sheet.
+- `rows`: a pickled list of (line, cells) pairs.
+- `error`: the reason why loading stopped.
+- `end`: loading succeeded.
 """
 
 
@@ -97,8 +103,9 @@ def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) 
     size = max(size, file_bytes)
     if size > unpacked_bytes_max(file_bytes):
         raise _Rejected(
-            f"it unpacks to {size:,} bytes, and the limit for a file of its size is "
-            f"{unpacked_bytes_max(file_bytes):,}. Save the table as CSV UTF-8"
+            f"it unpacks to {size:,} bytes, which exceeds the limit of "
+            f"{unpacked_bytes_max(file_bytes):,} bytes for a file of this size. Save the table "
+            "as CSV UTF-8"
         )
     restrict(size)  # These limits also stop an archive that understates its size.
     if is_export:

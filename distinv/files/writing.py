@@ -133,7 +133,7 @@ def _cell_problem(text: str, *, is_csv: bool) -> str:
     if len(text.encode("utf-16-le")) > 2 * _CELL_CHARS_MAX:
         return f"the text exceeds the limit of {_CELL_CHARS_MAX:,} characters per cell"
     if not is_csv and (_MISENCODED.search(text) or (_is_xml(text) and re.search(_ESCAPE, text))):
-        return "xlsx would alter its control characters or _xHHHH_ sequences"
+        return "the text contains control characters or _xHHHH_ sequences, which xlsx would alter"
     return ""
 
 

@@ -63,12 +63,12 @@ def distinv_transports() -> Named[TransportFactory]:  # type: ignore[empty-body]
 
 @hookspec
 def distinv_storages() -> Named[StorageFactory]:  # type: ignore[empty-body]
-    """Return storage backends for the log and the promises (`distinv.storage.api`)."""
+    """Return storage backends, which persist a server's log and votes (`distinv.storage.api`)."""
 
 
 @hookspec
 def distinv_logs() -> Named[LogFactory]:  # type: ignore[empty-body]
-    """Return shared log services, named by URL scheme (`distinv.sharedlog.api`)."""
+    """Return shared log services, keyed by URL scheme (`distinv.sharedlog.api`)."""
 
 
 @hookspec

@@ -107,11 +107,11 @@ class Plugins:
         return self._choose("election", choice)
 
     def multicast(self, choice: str | MulticastFactory) -> MulticastFactory:
-        """Return a multicast factory, like `election`."""
+        """Return the multicast factory with this name, or `choice` itself if it is a factory."""
         return self._choose("multicast", choice)
 
     def discovery(self, choice: str | DiscoveryFactory) -> DiscoveryFactory:
-        """Return a discovery factory, like `election`.
+        """Return the discovery factory with this name, or `choice` itself if it is a factory.
 
         In a name of the form `NAME:ARGUMENT`, the text after the colon becomes `context.argument`.
         """
@@ -126,11 +126,11 @@ class Plugins:
         return open_with_argument
 
     def transport(self, choice: str | TransportFactory) -> TransportFactory:
-        """Return a transport factory, like `election`."""
+        """Return the transport factory with this name, or `choice` itself if it is a factory."""
         return self._choose("transport", choice)
 
     def storage(self, choice: str | StorageFactory) -> StorageFactory:
-        """Return a storage factory, like `election`."""
+        """Return the storage factory with this name, or `choice` itself if it is a factory."""
         return self._choose("storage", choice)
 
     def log(self, choice: str | LogFactory, cluster_name: str) -> ChosenLog:
@@ -194,7 +194,10 @@ class Plugins:
         return caller.get_hookimpls()
 
     def _factories(self, kind: str) -> dict[str, tuple[Any, Origin]]:
-        """Return a kind's factories by name, calling each plugin separately to attribute errors."""
+        """Return the factories of one kind, by name.
+
+        Each plugin is called separately, so that an error can name the plugin that caused it.
+        """
         if kind in self._collected:
             return self._collected[kind]
         found: dict[str, tuple[Any, Origin]] = {}
@@ -212,7 +215,10 @@ class Plugins:
 
 
 def plugins_with(plugins: Iterable[object]) -> Plugins:
-    """Return `Plugins(plugins)`, cached if `plugins` is empty, since clients are created often."""
+    """Return a registry that includes `plugins`.
+
+    The registry without extra plugins is cached, because programs may create many clients.
+    """
     given = tuple(plugins)
     return Plugins(given) if given else _installed(tuple(sys.path))
 

@@ -69,7 +69,7 @@ class ServerMetrics(Collector):
         self.registry = registry
         self._commands = Counter(
             "distinv_commands",
-            "Commands that this server has replied to as the leader or as a relay.",
+            "Number of commands that this server has answered, as a leader or a relay.",
             ("kind", "outcome"),
             registry=registry,
         )
@@ -92,7 +92,7 @@ class ServerMetrics(Collector):
             registry=registry,
         )
         self._series: dict[tuple[str, str], tuple[Counter, Histogram]] = {}
-        """Cached series by kind and outcome, because a label lookup costs more than counting."""
+        """Cache of the metrics for each (kind, outcome) pair. Looking them up by label is slow."""
         self._info = {"version": distinv.__version__}
         self._tick: Tick | None = None
         self._ticked_at = 0.0
@@ -203,7 +203,11 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
     reached = [server for server in voters if server.role != "unreachable"]
     log, stalled_s = tick.log, tick.stalled_us / _SECOND_US
     for name, description, value in (
-        ("has_leader", "1 if this server knows of a leader, or is a relay.", tick.has_leader),
+        (
+            "has_leader",
+            "1 if this server knows the leader or uses a shared log, otherwise 0.",
+            tick.has_leader,
+        ),
         ("term", "The term of the last known leader.", tick.term),
         (
             "commit_index",
@@ -220,7 +224,11 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
         ("commit_stall_seconds", "Time that this server has been waiting for a commit.", stalled_s),
         ("voters", "Number of voters.", len(voters)),
         ("voters_reachable", "Voters that are known to be reachable.", len(reached)),
-        ("shared_log_failing", "1 while the shared log cannot be used.", bool(log and log.problem)),
+        (
+            "shared_log_failing",
+            "1 if the shared log is unusable, otherwise 0.",
+            bool(log and log.problem),
+        ),
         (
             "shared_log_warnings",
             "Number of unsafe settings in the log service.",
@@ -234,7 +242,11 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
     yield GaugeMetricFamily(
         "distinv_disk_size_bytes", "Size of the data directory's file system.", total
     )
-    roles = GaugeMetricFamily("distinv_role", "1 for the role of this server.", labels=["role"])
+    roles = GaugeMetricFamily(
+        "distinv_role",
+        "1 for this server's current role, and 0 for all other roles.",
+        labels=["role"],
+    )
     for role in _ROLES:
         roles.add_metric([role], role == tick.role)
     yield roles

@@ -29,7 +29,7 @@ _SPAN_ID_BYTES = 8
 _SYNCS_KEPT = 64
 """Number of recent journal syncs to remember.
 
-Only a few more syncs happen between the sync of a command's entry and the reply.
+A small number is enough, because the server replies soon after it syncs a command.
 """
 
 
@@ -133,9 +133,9 @@ class _ServerSpans:
         span.end(wall_ns(command.end_us))
 
     def _steps(self, command: CommandAnswered) -> Iterator[tuple[str, int, int]]:
-        """Yield a command's child spans: one for syncing its entry, and one for the time after.
+        """Yield two child spans for a command: the journal sync, then the commit and apply step.
 
-        The sync is the first one that includes the entry.
+        The first span covers the first sync that wrote the command's log entry.
         """
         for sync in self._syncs:
             if sync.index >= command.index and sync.start_us >= command.start_us:

@@ -24,7 +24,10 @@ OpenClient = Callable[[Credential], InventoryClient]
 """Factory that creates a client of the same cluster for a given credential."""
 
 CLIENTS_MAX = 100
-"""Maximum number of open bearer clients. A new one evicts the least recently used idle client."""
+"""Maximum number of open clients for bearer credentials.
+
+At the limit, the client that has been idle longest is closed to make room.
+"""
 
 BEARER_CHALLENGE = {"WWW-Authenticate": 'Bearer realm="distinv"'}
 
@@ -42,12 +45,12 @@ class Access:
     def __init__(
         self, own: InventoryClient, open_client: OpenClient | None, *, needs_credential: bool
     ) -> None:
-        """With `needs_credential`, no request may use the application's own client."""
+        """If `needs_credential` is true, requests without a credential are rejected."""
         self._own = own
         self._open_client = open_client
         self._needs_credential = needs_credential
         self._bearers: dict[str, _Bearer] = {}
-        """Bearer clients by token, least recently used first."""
+        """Maps each bearer token to its client. The least recently used client comes first."""
         self._group: TaskGroup | None = None
         self._open: list[InventoryClient] = [own]
         self._retries_of_closed = 0
@@ -111,7 +114,7 @@ class Access:
         self._bearers.pop(idle).end.set()
 
     async def _serve(self, token: str, bearer: _Bearer) -> None:
-        """Keep a bearer's client open. The same task must enter and exit the client."""
+        """Keep the client for a credential open. One task must both open and close the client."""
         try:
             async with bearer.client:
                 bearer.opened.set()
@@ -122,8 +125,8 @@ class Access:
                     self._open.remove(bearer.client)
                     self._retries_of_closed += _retries_of(bearer.client)
         except Exception as error:  # No failure of this client may affect other requests.
-            LOGGER.warning("the client for a bearer credential failed: %r", error)
-            unknown = Unavailable("Cannot open a client for this credential.")
+            LOGGER.warning("the cluster client for a bearer credential failed: %r", error)
+            unknown = Unavailable("Cannot connect to the cluster with this credential.")
             bearer.problem = error if isinstance(error, DistinvError) else unknown
         finally:
             bearer.opened.set()

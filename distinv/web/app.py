@@ -49,7 +49,7 @@ REQUESTS_MAX = 1_000
 """Maximum number of concurrent requests, not counting streams."""
 
 _ADDED = cluster, export, import_file, watch
-"""Operations that register themselves on import, like those in `distinv.web.operations`."""
+"""Operations from other modules. Importing these modules registers the operations."""
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 

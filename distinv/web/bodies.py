@@ -50,7 +50,7 @@ class Upload:
 
 
 def _check_length(headers: Headers, bytes_max: int) -> None:
-    """Reject an oversized body before the first `receive` triggers `100 Continue`."""
+    """Reject an oversized body early, before the server sends `100 Continue` to the client."""
     if _announced_bytes(headers) > bytes_max:
         raise _too_large(bytes_max)
 

@@ -38,7 +38,7 @@ class Revocation:
 
 @frozen
 class Revoked:
-    """Result of a revocation. If `used_lately` is false, check the name's spelling."""
+    """Result of a revocation. If `used_lately` is false, the name may be misspelled."""
 
     used_lately: bool
 
@@ -46,8 +46,8 @@ class Revoked:
 async def _check_credential(call: Call) -> None:
     """Raise PermissionDenied if the credential is revoked or expired.
 
-    Servers report their status even to such credentials. The query used here is allowed for every
-    valid credential, and needs no quorum.
+    A status request does not check this, so a query is sent instead. Every valid credential may run
+    this query, and it works without a quorum.
     """
     if backend_of(call.client).claims is not None:
         await backend_of(call.client).query(query_builders.resolve("-", read="local"))

@@ -35,8 +35,8 @@ _OWN_TAG = re.compile(r'"(0|[1-9][0-9]{0,17})(?:\.[0-9]{1,19})?"')
 def etag_of(value: object) -> str | None:
     """Return the ETag of an item or a level, and None for any other value.
 
-    The version alone is not enough: an expiry changes a level without a new version, and a database
-    that was rolled back reuses versions.
+    The ETag includes a checksum, because the version alone is not enough. An expiring reservation
+    changes a level but not its version. A database that was rolled back reuses versions.
     """
     content: tuple[object, ...]
     if isinstance(value, Level):
@@ -97,13 +97,13 @@ class Conditions:
         return self.passes_if_match(tag) and self.passes_if_none_match(tag)
 
     def versions(self) -> list[int | None]:
-        """Return the values of `if_version` that these conditions allow for the command."""
+        """Return the `if_version` values that would satisfy these conditions."""
         if self.if_match is None or self.if_match == ANY:
             return [0 if self.if_none_match == ANY else None]
         return [each for each in map(_version_in, self.if_match) if each is not None]
 
     def need_only_a_version(self) -> bool:
-        """Return whether the command's `if_version` is enough to check these conditions."""
+        """Return whether these conditions can be checked with `if_version` alone."""
         if self.if_match is None:
             return self.if_none_match in (None, ANY)
         bare = [_etag_of_version(each) for each in self.versions() if each]
@@ -187,10 +187,10 @@ async def send_if_met(
     *,
     has_if_version: bool = True,
 ) -> T:
-    """Call `send` with an `if_version` if the conditions hold, or else raise StaleVersion.
+    """Call `send` with an `if_version` if the conditions hold. Otherwise raise StaleVersion.
 
-    The version always comes from the request and never from `read`, because a retry gets the result
-    of the first attempt only if it sends exactly the same command.
+    The version is taken from the request, never from `read`. This ensures that a retry sends
+    exactly the same command, and therefore gets the result of the first attempt.
     """
     versions = conditions.versions()
     if not conditions or (has_if_version and conditions.need_only_a_version()):

@@ -9,7 +9,7 @@ _SECTION = re.compile(r"^(Args|Attributes|Returns|Yields|Raises|Examples?):$", r
 
 
 def description_of(docstring: str | None) -> str:
-    """Return the text before the first section, such as `Args:`, which only concerns Python."""
+    """Return a docstring without its Python-specific sections, such as `Args:`."""
     prose = _SECTION.split(inspect.cleandoc(docstring or ""))[0].strip()
     return "\n\n".join([" ".join(paragraph.split()) for paragraph in prose.split("\n\n")])
 

@@ -1,8 +1,8 @@
-"""Concurrency limits and origin checks for all requests, to the API and to the page.
+"""Concurrency limits and origin checks, for both API requests and page requests.
 
-Any web page can make a browser send requests, even to addresses that only this machine can reach. A
-request without a bearer token may therefore only make changes if it comes from this application's
-own page or from no page at all, and if its Host is allowed.
+Any web page can make a browser send requests, even to addresses that only this machine can reach.
+Requests without a bearer token must therefore pass two checks before they can make changes. The
+Host header must be allowed, and the request must not come from a page on another site.
 """
 
 from __future__ import annotations

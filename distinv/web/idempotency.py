@@ -52,7 +52,10 @@ def quoted(key: str) -> str:
 
 
 async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = False) -> str:
-    """Return the key without its quotes, unless an older release stored it with them."""
+    """Return the idempotency key without its quotes.
+
+    If an older release already stored the key with its quotes, return the key unchanged.
+    """
     key = unquoted(sent)
     if key != sent:
         # An import stores a key for each batch. If the import has run, the key of batch 0 or batch
@@ -72,18 +75,21 @@ async def is_stored(client: InventoryClient, key: str) -> bool:
 
 
 class KeysInUse:
-    """Tracker of idempotency keys whose requests may have been applied.
+    """Tracks the idempotency keys of requests that may have been applied.
 
-    A failed request with such a key must not be reported as "not applied". Each client ensures this
-    for its own calls, but it does not know about requests that have not reached it yet, or whether
-    a response reached the HTTP caller.
+    A failed request with such a key must not be reported as "not applied". The inventory client
+    guarantees this only for its own calls. It cannot see HTTP requests that are still being read,
+    and it cannot tell whether the HTTP caller received a response.
     """
 
     def __init__(self, client: InventoryClient) -> None:
         self._client = client
         self._open = Counter[str]()
         self._applied: OrderedDict[int, None] = OrderedDict()
-        """Hashes of keys that may have been applied. A collision only turns a 503 into a 504."""
+        """Hashes of the keys of commands that may have been applied.
+
+        A hash collision is harmless: the caller gets status 504 instead of 503.
+        """
 
     @contextmanager
     def request(self, key: str | None) -> Iterator[None]:
@@ -110,7 +116,10 @@ class KeysInUse:
     def checked(
         self, key: str | None, error: DistinvError | RequestError
     ) -> DistinvError | RequestError:
-        """Return `error`, or OutcomeUnknown if the key is in doubt. Call this inside `request`."""
+        """Return OutcomeUnknown if another request with this key may have been applied.
+
+        Otherwise return `error`. Call this inside a `request` block.
+        """
         cause = Unavailable() if isinstance(error, RequestError) and error.status == 503 else error
         if key is None or not isinstance(cause, Unavailable | PermissionDenied | VersionMismatch):
             return error

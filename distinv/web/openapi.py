@@ -45,7 +45,7 @@ _CONDITIONS = [
         ("If-Match", "The response is 412 unless the resource exists and matches."),
         (
             "If-None-Match",
-            "The response is 412, or 304 for GET, if the resource exists and matches.",
+            "If the resource exists and its ETag matches, the response is 412 (304 for GET).",
         ),
     )
 ]
@@ -54,7 +54,7 @@ _ETAG = {
     "schema": {"type": "string"},
 }
 _WARNING = {
-    "description": "Sent if omitting `sellable` made a closed location sellable again.",
+    "description": "Warns that a closed location was reopened because `sellable` was omitted.",
     "schema": {"type": "string"},
 }
 
@@ -70,8 +70,8 @@ def document() -> dict[str, Any]:
         "info": {
             "title": "distinv",
             "version": __version__,
-            "description": "A distributed inventory. A request without a credential has the rights "
-            "of the application.",
+            "description": "A distributed inventory. Requests without a credential run with the "
+            "web server's own rights.",
         },
         "paths": paths,
         "components": {

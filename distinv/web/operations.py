@@ -100,7 +100,7 @@ class Call:
     """The Last-Event-ID header, which a browser sends to resume an event stream."""
     idempotency_key: str | None = None
     warnings: list[str] = Factory(list)
-    """ASCII warnings for the log and for the response headers."""
+    """Warnings to write to the log and to the response headers. They must be ASCII."""
 
     async def send_if_met(
         self,
@@ -123,8 +123,8 @@ class Call:
         if reopened := [name for name in by_default if name in closed and sellable[name]]:
             self.warnings.append(
                 f"Omitting `sellable` made {', '.join(map(ascii, reopened[:3]))} sellable again. "
-                "Send null to leave an existing location unchanged, or true to reopen it "
-                "deliberately."
+                "Set `sellable` to null to leave an existing location unchanged, or to true to "
+                "reopen it deliberately."
             )
         return value
 
@@ -172,9 +172,10 @@ def operation(
 def command(
     method: Method, path: str, builder: Builder, *, status: int = 200, title: str = ""
 ) -> None:
-    """Register a command. Its first argument may be in the path; the rest form the body.
+    """Register a route for a command.
 
-    `title` names the body's schema, and is derived from the builder's name by default.
+    The command's first argument may come from the path. The other arguments come from the body.
+    `title` is the name of the body's schema; by default it is derived from the builder's name.
     """
     name = builder.__name__
 
@@ -213,7 +214,7 @@ def _in_path(call: Call, path: str) -> list[str | int]:
 
 
 def _named_after(builder: Callable[..., Any], run: T, summary: str, **takes: type) -> T:
-    """Give `run` the name, docstring and annotations that `operation` reads."""
+    """Set the name, docstring and annotations of `run`, so that `operation` can register it."""
     (result,) = get_args(get_type_hints(builder)["return"])
     run.__name__ = builder.__name__
     run.__doc__ = summary or builder.__doc__
@@ -443,7 +444,7 @@ class Outcome:
     """The outcome of a command."""
 
     outcome: Literal["applied", "refused", "none"]
-    """`none` means that the command has had no effect, and can be retried with the same key."""
+    """If this is `none`, the command had no effect, and you can retry it with the same key."""
     receipt: Receipt | None = None
     problem: Mapping[str, Any] | None = None
     """The error of a rejected command: its code, `detail` and any other fields."""

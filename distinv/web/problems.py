@@ -15,7 +15,7 @@ _WORDS = {
     "with put_location": "with PUT /locations/NAME",
     "`resolve(error.idempotency_key)`": "the `outcome` link",
 }
-"""Replacements that turn the method names in error messages into HTTP requests."""
+"""Maps Python method names in error messages to the equivalent HTTP requests."""
 
 
 class RequestError(Exception):

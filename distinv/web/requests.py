@@ -31,7 +31,7 @@ from distinv.model import MAIN, AttributeValue, Count, Line, Read, Reservation, 
 
 
 class Empty(msgspec.Struct, forbid_unknown_fields=True):
-    """The query string or body of an operation that takes none."""
+    """Placeholder type for an operation that takes no query string or no body."""
 
 
 class Body(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
@@ -123,7 +123,10 @@ def _json_type(name: str, hint: Any) -> Any:
 
 
 def body_of(builder: Builder, title: str, in_path: int) -> type[Body]:
-    """Return the body type for a command's route, omitting the first `in_path` arguments."""
+    """Return the type of a command's request body.
+
+    The first `in_path` arguments come from the URL path, so the body omits them.
+    """
     fields = list(_fields_of(builder).values())[in_path:]
     if not fields:
         return Body
@@ -132,7 +135,8 @@ def body_of(builder: Builder, title: str, in_path: int) -> type[Body]:
     body, earlier_fields = _bodies[title]
     if earlier_fields != fields:
         raise TypeError(
-            f"the body of {builder.__name__} differs from {title}; give it its own title"
+            f"{builder.__name__} needs its own schema title, because {title} is already used for "
+            "a different body"
         )
     return body
 

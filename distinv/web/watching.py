@@ -33,16 +33,20 @@ EVENT_STREAM = "text/event-stream"
 STREAMS_MAX = 2_000
 BATCHES_KEPT = 8
 PAUSE_PER_STREAM_S = 0.0008
-"""Time that each open stream adds to the pause between batches.
+"""Extra pause between batches for each open stream.
 
-Each batch costs one write per stream, so with many streams the batches are fewer and larger.
+Each batch costs one write per stream. A longer pause gives fewer, larger batches, and so fewer
+writes.
 """
 PAUSE_MAX_S = 0.8
 
 
 @operation("GET", "/watch", media=EVENT_STREAM)
 async def watch(call: Call, query: WatchQuery) -> str:
-    """Stream changes from now or after a token, with a `progress` event each idle second."""
+    """Stream changes, starting now or after a token.
+
+    While nothing changes, a `progress` event is sent every second.
+    """
     after = call.last_event or query.after
     watch_after = partial(Watch, query.prefix, query.location, kinds=query.kind or None)
     own = watch_after(int(after) if after and after.isdecimal() and len(after) < 19 else after)
@@ -93,7 +97,7 @@ async def _events(
 
 
 async def _read(client: InventoryClient, own: Watch) -> tuple[bytes, bool]:
-    """Fetch the next events for a single stream, and return them and whether it has caught up."""
+    """Fetch the next events for one stream. Return the events and whether the stream caught up."""
     history = await backend_of(client).next_history(own)
     return b"".join(map(_event, own.read(history))), _is_all(history)
 
@@ -118,9 +122,9 @@ class _Batch:
         self._encoded: dict[Hashable, bytes] = {}
 
     def events(self, after: HistoryPosition, own: Watch, filter_key: Hashable) -> bytes:
-        """Return the encoded events that pass the filter of `own`, the stream's own watch.
+        """Return the encoded events for one stream, filtered by the stream's watch `own`.
 
-        The result is cached, and shared by streams with the same position and `filter_key`.
+        The result is cached, so streams with the same position and `filter_key` share it.
         """
         key = after, filter_key
         if key not in self._encoded:
@@ -135,7 +139,8 @@ class _Batch:
 class Feed:
     """A watch shared by many streams.
 
-    A feed has no task of its own: the first stream that needs the next batch fetches it for all.
+    A feed has no background task. The first stream that needs the next batch fetches it, and the
+    other streams reuse that batch.
     """
 
     def __init__(self, client: InventoryClient, start: WatchToken) -> None:
@@ -176,7 +181,11 @@ class Feed:
             done.set()
 
     def serves(self, token: WatchToken) -> bool:
-        """Return False if the feed has failed, or lags because all its streams are blocked."""
+        """Return whether a stream can use this feed.
+
+        A feed is unusable if it has failed, or if it fell behind because all its streams are
+        blocked.
+        """
         is_read = self._fetching is not None or token.seq - self._watch.token.seq < _BEHIND_MAX
         return self.failure is None and is_read
 

@@ -47,7 +47,7 @@ def test_background_writer_preserves_line_order(pipe: tuple[TextIO, TextIO]) -> 
     assert reader.read() == "one two\ndrei \\xe4pfel\nno end"
 
 
-def test_dropped_lines_are_replaced_by_a_count(pipe: tuple[TextIO, TextIO]) -> None:
+def test_background_writer_reports_how_many_lines_it_dropped(pipe: tuple[TextIO, TextIO]) -> None:
     reader, target = pipe
     before = fill(target)
     writer = BackgroundWriter(target, kept_lines=2)

@@ -145,9 +145,9 @@ def test_recover_without_force_warns_and_changes_nothing(
     data = ("--data", str(node.data_dir))
     message = error_message(distinv("recover", *data, "--json"))
     assert "Recover only if a majority of the servers is permanently lost" in message
-    assert re.search(r"its log ends at 1\.[0-9a-f]{16}\.\d+ \(term, leader, entry\)", message)
+    assert re.search(r"log ends at 1\.[0-9a-f]{16}\.\d+ \(term, leader, entry\)", message)
     assert "its store is at seq 2. " in message
-    assert "Acknowledged commands that are missing from its log will be lost" in message
+    assert "will be lost, even if they were acknowledged" in message
     assert message.endswith(f"run: distinv recover --data {node.data_dir} --force {node.cluster}")
     message = error_message(distinv("recover", *data, "--force", "shop"))
     assert message.endswith(

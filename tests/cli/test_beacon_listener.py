@@ -78,7 +78,7 @@ def test_listener_records_servers_of_all_clusters() -> None:
     assert second.cluster == "depot"
 
 
-def test_latest_beacon_of_a_process_wins() -> None:
+def test_listener_keeps_the_latest_beacon_of_each_process() -> None:
     message = [encode(beacon(cluster_id=0)), encode(beacon(cluster_id=7))]
     (server,) = listener_after(*datagrams(*message)).servers
     assert server.cluster_id == 7

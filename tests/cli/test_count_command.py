@@ -67,7 +67,7 @@ def test_count_apply_never_releases_committed_reservations(shop: CommandLine) ->
     error = rejected.json["error"]
     assert error["code"] == "count_below_committed"
     assert error["shortages"][0]["available"] == 2
-    assert "count again" in rejected.err
+    assert "recount the items" in rejected.err
 
 
 def test_count_list_includes_discarded_stocktakes(shop: CommandLine) -> None:

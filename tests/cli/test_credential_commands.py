@@ -165,7 +165,9 @@ def test_revoke_and_undo(shop: CommandLine) -> None:
     )
 
 
-def test_whoami_and_key_on_a_cluster_without_a_key(shop: CommandLine, key: str) -> None:
+def test_whoami_and_key_commands_handle_a_cluster_without_a_key(
+    shop: CommandLine, key: str
+) -> None:
     assert shop("whoami").out == "you have all rights\n"
     assert shop("whoami", "--json").json["name"] is None
     assert shop("key").out == "this cluster has no key\n"

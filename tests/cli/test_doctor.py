@@ -57,7 +57,7 @@ def texts(findings: list[Finding], *, good: bool) -> list[str]:
 THREE = [reply(1, "leader"), reply(2, "follower"), reply(3, "follower")]
 
 
-def test_healthy_cluster_has_one_good_finding() -> None:
+def test_doctor_reports_only_the_leader_for_a_healthy_cluster() -> None:
     assert diagnose("shop", THREE) == [
         Finding(True, "north is the leader in term 3; voters: 3", "ok")
     ]
@@ -110,7 +110,7 @@ DAY_US = 86_400 * SECOND_US
         (2 * SECOND_US, (0, 0, 3 * SECOND_US), []),
         (DAY_US, (0, 0, 0), ["the cluster time is 24 h ahead of the clock on north"]),
         (9 * DAY_US, (0, 0, 0), ["the cluster time is 9 days ahead of the clock on north"]),
-        (-DAY_US, (0, 0, 0), ["the cluster time is not following the clock on north"]),
+        (-DAY_US, (0, 0, 0), ["the cluster time differs from the clock on north"]),
         (0, (0, 40 * SECOND_US, 0), ["the clock on south is 40 s ahead of the clock on north"]),
         (0, (0, 0, -600 * SECOND_US), ["the clock on east is 10 min behind the clock on north"]),
     ],
@@ -142,11 +142,11 @@ def test_learner_is_not_a_problem() -> None:
     )
     assert texts(found, good=False) == []
     assert texts(found, good=True)[1] == (
-        "learners (a cluster has an odd number of voters, at most 5): west"
+        "these servers do not vote, because a cluster has an odd number of voters (at most 5): west"
     )
 
 
-def test_unreachable_learner_is_only_a_note() -> None:
+def test_doctor_does_not_treat_an_unreachable_learner_as_a_problem() -> None:
     """No vote is missing, and the learner may have been shut down on purpose."""
     found = diagnose("shop", [reply(1, "leader", _4="unreachable"), *THREE[1:]])
     assert found[1] == Finding(True, "unreachable learners: west", "--")
@@ -203,7 +203,8 @@ def test_doctor_reports_a_majority_without_a_leader() -> None:
         diagnose("shop", [reply(2, "follower"), reply(3, "candidate")]), good=False
     )
     assert problem.startswith("no leader: 2 of 3 votes needed, available: 2. ")
-    assert "check the logs and disks of south, east, and that they can reach each other" in problem
+    assert "check the logs and disks of south, east, and make sure that" in problem
+    assert "these servers can reach each other" in problem
 
 
 def test_doctor_reports_a_leader_that_only_its_followers_can_reach() -> None:
@@ -217,13 +218,13 @@ def test_doctor_reports_a_leader_that_only_its_followers_can_reach() -> None:
     )
 
 
-def test_one_follower_is_enough_evidence_of_a_leader() -> None:
+def test_doctor_names_the_leader_even_if_only_one_follower_responds() -> None:
     """If a firewall hides two of three servers, no server needs a restart."""
     problem = diagnose("shop", [reply(2, "follower", leader=1)])[0].text
     assert problem.startswith("north is the leader in term 3 according to south, but does not")
 
 
-def test_unknown_leader_is_named_by_its_id() -> None:
+def test_doctor_shows_the_leader_id_if_the_name_is_unknown() -> None:
     (problem, *_) = diagnose(
         "shop", [reply(2, "follower", leader=171), reply(3, "follower", leader=171)]
     )
@@ -231,7 +232,7 @@ def test_unknown_leader_is_named_by_its_id() -> None:
     assert problem.text.endswith("Check that this machine can reach it")
 
 
-def test_followers_without_a_quorum_do_not_prove_there_is_a_leader() -> None:
+def test_doctor_reports_no_leader_if_followers_have_lost_the_quorum() -> None:
     replies = [
         reply(2, "follower", leader=1, no_quorum_us=400_000),
         reply(3, "follower", leader=1, no_quorum_us=400_000),
@@ -260,8 +261,8 @@ def test_doctor_reports_a_cluster_that_is_not_bootstrapped() -> None:
     ("expected", "text"),
     [
         ((3, 3), "They expect 3 servers (--expect): start the remaining ones"),
-        ((3, 2), "They disagree about --expect (2, 3): start them all with the same value"),
-        ((0, 3), "They disagree about --expect (unset, 3): start them all with the same value"),
+        ((3, 2), "Their --expect values differ (2, 3): start them all with the same value"),
+        ((0, 3), "Their --expect values differ (unset, 3): start them all with the same value"),
         (
             (1, 1),
             "They expect only 1: restart them with --expect set to the actual number of servers",
@@ -315,13 +316,13 @@ def test_doctor_lists_other_clusters_when_none_responds() -> None:
     )
 
 
-def test_beacons_without_responses_suggest_a_firewall() -> None:
+def test_doctor_suspects_a_firewall_if_servers_only_send_beacons() -> None:
     (problem,) = problems_without_replies(servers=(seen_server(1), seen_server(2, "depot")))
     assert problem.startswith("servers of cluster 'shop' send beacons but do not respond: north")
     assert "firewall" in problem
 
 
-def test_different_key_is_a_problem_when_no_server_responds() -> None:
+def test_doctor_reports_a_key_mismatch_if_no_server_responds() -> None:
     _, problem = problems_without_replies(notices=(Notice("wrong_key", PLACE, KEYS),))
     assert problem.startswith(f"servers with a different key: 10.0.0.9:4747: {KEYS}. ")
     assert "--key FILE" in problem
@@ -370,12 +371,12 @@ def test_doctor_reports_a_duplicate_cluster_name() -> None:
     )
 
 
-def test_duplicate_cluster_name_is_reported_from_a_client_notice() -> None:
+def test_doctor_reports_a_duplicate_cluster_name_that_the_client_noticed() -> None:
     (problem,) = extra_findings(notices=(Notice("foreign_cluster", PLACE, "…"),))
     assert problem.text.startswith("another cluster is also named 'shop': 10.0.0.9:4747. ")
 
 
-def test_different_key_is_only_a_note_for_a_healthy_cluster() -> None:
+def test_key_mismatch_is_not_a_problem_if_the_cluster_is_healthy() -> None:
     """The server probably belongs to another cluster, but is listed in case it does not."""
     (problem,) = extra_findings(notices=(Notice("wrong_key", PLACE, KEYS),))
     assert problem.mark == "--"
@@ -397,7 +398,7 @@ def test_doctor_reports_a_protocol_version_mismatch() -> None:
     assert not problem.good
 
 
-def test_rolled_back_disk_is_reported_as_a_note() -> None:
+def test_doctor_mentions_a_disk_that_was_rolled_back() -> None:
     """The server has recovered, but the operator should not roll back a disk again."""
     replies = [THREE[0], replace(THREE[1], put_back_us=NOON_US), THREE[2]]
     (_, found) = diagnose("shop", replies)
@@ -416,7 +417,7 @@ def test_doctor_reports_a_duplicate_server_id() -> None:
     )
 
 
-def test_duplicate_server_id_is_reported_from_a_client_notice() -> None:
+def test_doctor_reports_a_duplicate_server_id_that_the_client_noticed() -> None:
     (problem,) = extra_findings(notices=(Notice("same_id", PLACE, "…"),))
     assert problem.text.startswith(
         "two processes have the same server id; one is at 10.0.0.9:4747. Was "

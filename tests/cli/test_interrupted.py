@@ -63,7 +63,9 @@ def test_interrupt_before_sending_reports_not_applied(
     assert ran.err == "distinv: Interrupted. The command was not applied.\n"
 
 
-def test_failure_with_an_idempotency_key_warns_about_earlier_runs(distinv: CommandLine) -> None:
+def test_error_warns_that_an_earlier_run_with_the_key_may_have_succeeded(
+    distinv: CommandLine,
+) -> None:
     ship = "ship", "a=1", "--cluster", "nobody-here", "--timeout", "0.05"
     assert "earlier run" in distinv(*ship, "--idempotency-key", "order-7").err
     assert "earlier run" not in distinv(*ship).err

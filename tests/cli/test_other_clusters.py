@@ -87,13 +87,13 @@ async def test_no_server_error_suggests_doctor_if_no_cluster_is_found(
     assert "run `distinv doctor` for details" in describe(raised.value)["message"]
 
 
-async def test_explicit_servers_disable_the_cluster_hint() -> None:
+async def test_other_clusters_are_not_suggested_if_servers_are_given() -> None:
     with pytest.raises(NoServer) as raised:
         await with_cluster_hint(options(free_port(), servers="127.0.0.1:1"), nobody)
     assert describe(raised.value)["message"] == "No server of the cluster 'shpo' answers."
 
 
-async def test_cluster_hint_leaves_other_results_and_errors_alone() -> None:
+async def test_cluster_hint_does_not_change_results_or_unrelated_errors() -> None:
     async def refuse() -> NoReturn:
         raise Rejected("no")
 

@@ -16,7 +16,7 @@ def test_unknown_outcome_message_suggests_distinv_resolve() -> None:
     assert exit_status(error) == 3
 
 
-def test_state_dependent_invalid_request_exits_with_status_1() -> None:
+def test_exit_status_is_1_if_the_request_could_be_valid_later() -> None:
     """Shipping from quarantine is not a usage error, since the command may be valid later."""
     assert exit_status(InvalidLocation("Nothing is sold from 'quarantine'.", seq=7)) == 1
     assert exit_status(InvalidLocation("A location is text.")) == 2

@@ -87,8 +87,8 @@ def test_expired_reservation_error_gives_advice(shop: CommandLine) -> None:
     assert expired.status == 1
     assert expired.json["error"]["state"] == "expired"
     assert expired.err == (
-        f"distinv: Reservation {number} has expired: its units were released, so reserve them "
-        "again.\n"
+        f"distinv: Reservation {number} has expired: the reserved units were released; create a "
+        "new reservation.\n"
     )
 
 

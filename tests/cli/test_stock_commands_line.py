@@ -163,7 +163,7 @@ def test_status_names_the_leader(shop: CommandLine) -> None:
     assert "127.0.0.1:" in table
 
 
-def test_output_problems_are_not_reported_as_a_rejection(
+def test_failure_to_print_is_not_reported_as_a_rejected_command(
     one_server: ServerProcesses, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Exit status 1 would wrongly suggest that the command had no effect."""
@@ -217,7 +217,7 @@ def test_stock_commands_report_invalid_arguments(
     assert "Traceback" not in ran.err
 
 
-def test_unknown_sku_is_rejected_with_a_seq(shop: CommandLine) -> None:
+def test_rejection_of_an_unknown_sku_includes_a_seq(shop: CommandLine) -> None:
     rejected = shop("receive", "never-seen=1", "--json")
     assert rejected.status == 1
     assert rejected.json["error"]["code"] == "unknown_item"
@@ -272,7 +272,7 @@ def test_parse_line_requires_a_whole_number(text: str) -> None:
         parse_line("a")
 
 
-def test_locations_put_warns_only_if_it_reopens_a_location_implicitly(shop: CommandLine) -> None:
+def test_reopening_a_location_warns_unless_sellable_is_given(shop: CommandLine) -> None:
     for flags, sellable, warns in (
         (["--if-missing"], True, False),
         (["--not-sellable"], False, False),

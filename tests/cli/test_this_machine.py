@@ -45,7 +45,7 @@ def test_socket_bound_to_a_lost_address_is_reported(machine: Path) -> None:
     assert other.good, "it may not be a server"
 
 
-def test_missing_socket_table_gives_no_findings() -> None:
+def test_machine_check_reports_nothing_if_sockets_cannot_be_listed() -> None:
     assert check_machine(4747, local_only=False) == []
 
 

@@ -96,7 +96,7 @@ OF_SERVERS = {
 OF_TESTS = {"simulate", "torture", "demo"}
 
 
-def test_every_command_is_classified_for_sanitizing(distinv: CommandLine) -> None:
+def test_sanitizing_tests_account_for_every_command(distinv: CommandLine) -> None:
     commands = re.findall(r"^  (\w[\w-]*)", distinv("--help").out, re.MULTILINE)
     known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top"}
     assert known == set(commands)

@@ -78,7 +78,7 @@ def test_built_in_plugins_are_registered() -> None:
     assert plugins.names("observer") == ()
 
 
-def test_built_in_entry_point_adds_no_duplicates() -> None:
+def test_built_in_plugins_are_not_registered_twice() -> None:
     listing = [row for row in Plugins().listing() if row.origin.distribution == "distinv"]
     assert [(row.kind, row.name) for row in listing] == [
         (row.kind, row.name) for row in Plugins(installed=False).listing()
@@ -98,7 +98,7 @@ def test_each_plugin_kind_has_a_lookup_method() -> None:
         assert callable(choose(name))
 
 
-def test_factory_is_returned_unchanged() -> None:
+def test_lookup_accepts_a_factory_instead_of_a_name() -> None:
     assert Plugins(installed=False).election(some_factory) is some_factory
 
 
@@ -346,7 +346,7 @@ def test_plugin_installed_at_runtime_is_found(site: Path) -> None:
     assert "late" in Plugins().names("election")
 
 
-def test_installed_plugin_that_is_also_passed_is_registered_once(site: Path) -> None:
+def test_installed_plugin_can_also_be_passed_explicitly(site: Path) -> None:
     install(site, "some-election", GOOD)
     found = Plugins()
     assert "theirs" in found.names("election")

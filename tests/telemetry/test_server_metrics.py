@@ -126,7 +126,7 @@ async def test_metrics_count_commands_syncs_and_elections():
     assert value("distinv_has_leader") is None
 
 
-async def test_idle_server_with_an_observer_checks_that_it_can_commit(monkeypatch):
+async def test_monitored_server_tests_commits_while_idle(monkeypatch):
     monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.01)
     recorder = Recorder()
     config = evolve(quick(), timing=evolve(quick().timing, commit_check_us=20_000))

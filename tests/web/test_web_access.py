@@ -100,7 +100,7 @@ async def test_server_addresses_are_hidden_if_the_credential_is_invalid(key):
 
 
 @in_virtual_time
-async def test_valid_credential_sees_cluster_status_without_a_quorum():
+async def test_cluster_status_is_available_to_a_credential_during_quorum_loss():
     async with MemoryCluster(key=KEY) as cluster:
         till = make_credential(KEY, make_claims("till", "sell"))
         async with cluster.client(None, key=till) as client:
@@ -112,14 +112,14 @@ async def test_valid_credential_sees_cluster_status_without_a_quorum():
 
 
 @in_virtual_time
-async def test_readyz_shows_no_address():
+async def test_readyz_does_not_reveal_server_addresses():
     async with MemoryCluster(1, key=KEY) as cluster, cluster.client(key=new_key()) as client:
         answer = await Caller(make_app(client))("GET", "/readyz")
     assert (answer.status, answer.code) == (503, "permission_denied")
     assert not ADDRESS.search(answer.body)
 
 
-def test_problem_of_hides_only_server_addresses():
+def test_error_responses_hide_server_addresses_but_not_similar_skus():
     assert "10." not in problem_of(errors.NoServer("It answers at 10.0.0.1:4747.")).body["detail"]
     assert "1.2.3.4" in problem_of(errors.UnknownItem("No item '1.2.3.4'.")).body["detail"]
 

@@ -33,7 +33,7 @@ async def call():
         yield Caller(make_app(client, stock=stock))
 
 
-async def test_every_route_honors_or_rejects_a_false_precondition(call):
+async def test_no_route_ignores_a_failing_precondition(call):
     requests = [(each.method, path, value) for each, path, value in every_request()]
     for route in call.app.routes[len({each.path for each, _, _ in every_request()}) :]:
         requests.append((min(route.methods), f"{route.path}?sku=MUG&id=1", None))
@@ -142,7 +142,7 @@ async def test_wildcard_preconditions_on_missing_resources(call):
         assert (await call("DELETE", path, if_match="*")).status == 200
 
 
-async def test_change_between_check_and_command_returns_412(call, monkeypatch):
+async def test_request_returns_412_if_the_resource_changes_after_the_check(call, monkeypatch):
     level = InventoryClient.level
 
     async def read_and_sell(client, *arguments):
@@ -162,7 +162,7 @@ async def test_change_between_check_and_command_returns_412(call, monkeypatch):
     assert not (await call("GET", "/locations")).json[0]["sellable"]
 
 
-async def test_false_precondition_does_not_resolve_a_session_key(call):
+async def test_conditional_request_rejects_a_server_generated_key(call):
     key = (await call("POST", "/ship", {"lines": {"MUG": 1}})).json["idempotency_key"]
     assert (await call("PUT", "/items/NEW", {}, if_match="*", idempotency_key=key)).status == 400
 

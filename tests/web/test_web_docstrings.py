@@ -20,12 +20,12 @@ DOCSTRING = """Ship goods.
     """
 
 
-def test_summary_is_the_first_line():
+def test_summary_is_the_first_line_of_the_docstring():
     assert summary_of(DOCSTRING) == "Ship goods."
     assert summary_of(None) == ""
 
 
-def test_description_omits_python_sections():
+def test_description_omits_docstring_sections_such_as_args():
     assert description_of(DOCSTRING) == "Ship goods.\n\nEither all lines are shipped, or none."
 
 

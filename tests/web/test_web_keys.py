@@ -84,7 +84,7 @@ async def test_quoted_key_is_equivalent_to_the_unquoted_key(shop, sent, meant):
     assert (await shop.call("POST", "/ship", ONE, idempotency_key=sent)).json["replayed"]
 
 
-async def test_key_stored_with_quotes_is_still_found(shop, tmp_path):
+async def test_idempotency_key_is_found_if_it_was_stored_with_quotes(shop, tmp_path):
     await shop.client.ship({"MUG": 1}, idempotency_key='"old"')
     assert (await shop.call("POST", "/ship", ONE, idempotency_key='"old"')).json["replayed"]
     for name in "old", "%22old%22":
@@ -173,7 +173,7 @@ async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, field
         await anyio.sleep(3)
 
 
-async def test_retried_scan_keeps_its_unknown_outcome(shop, key, monkeypatch):
+async def test_scan_outcome_is_still_unknown_after_a_failed_retry(shop, key, monkeypatch):
     record_count = shop.client.record_count
 
     async def record_in_outage(*arguments, **options):

@@ -118,7 +118,7 @@ async def test_reopening_a_location_by_default_adds_a_warning(call):
     assert {"type": "null"} in described["anyOf"]
 
 
-async def test_watch_event_has_the_entries_of_each_order(call):
+async def test_watch_event_includes_the_ledger_entries_of_every_order(call):
     ops = [{"op": "ship", "lines": {"MUG": 1}, "reference": order} for order in ("a", "b")]
     seq = (await call("POST", "/execute", {"ops": ops})).json["seq"]
     async with call.stream("GET", f"/watch?after={seq - 1}") as parts:

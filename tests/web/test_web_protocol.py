@@ -54,7 +54,7 @@ async def test_request_with_an_upgrade_header_keeps_its_body(call):
             assert b'"sellable":false' in received
 
 
-async def test_broken_body_runs_no_command(call):
+async def test_command_is_not_run_if_the_request_body_is_malformed(call):
     before = await last_seq(call)
     delete = b"DELETE /items/PLATE HTTP/1.1\r\nHost: localhost\r\n"
     async with served(call.app) as port:
@@ -65,7 +65,7 @@ async def test_broken_body_runs_no_command(call):
     assert await last_seq(call) == before
 
 
-async def test_garbage_after_a_request_does_not_replace_its_response(call):
+async def test_request_succeeds_even_if_garbage_follows_it(call):
     async with served(call.app) as port:
         assert statuses(await exchange(port, PUT + SIZED + BODY + b"garbage")) == [200]
 
@@ -98,7 +98,7 @@ async def test_headers_are_limited_in_size(call):
         assert statuses(await exchange(port, allowed * 3 + LAST)) == [200] * 4
 
 
-async def test_headers_are_limited_in_time(call, monkeypatch):
+async def test_connection_is_closed_if_headers_arrive_too_slowly(call, monkeypatch):
     monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 0.05)
     async with served(call.app) as port:
         async with await anyio.connect_tcp("127.0.0.1", port) as silent:
@@ -112,6 +112,6 @@ async def test_headers_are_limited_in_time(call, monkeypatch):
             assert await read_to_end(stream) == b""
 
 
-async def test_connect_is_rejected(call):
+async def test_http_connect_method_is_rejected(call):
     async with served(call.app) as port:
         assert statuses(await exchange(port, b"CONNECT localhost:1 HTTP/1.1\r\n\r\n")) == [501]

@@ -35,7 +35,7 @@ def events_in(part):
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.sweep) for n in (1, 2))])
-async def test_slow_and_interrupted_readers_miss_nothing(seed):
+async def test_slow_or_reconnecting_readers_receive_every_change(seed):
     random, got = Random(seed), []
 
     async def read(prefix, pause_s):
@@ -76,7 +76,7 @@ async def test_slow_and_interrupted_readers_miss_nothing(seed):
             ]
 
 
-async def test_streams_share_one_watch_and_all_end_on_revocation():
+async def test_revoking_a_credential_ends_all_streams_that_share_its_watch():
     key, last = new_key(), []
     credential = make_credential(key, make_claims("page", "read"))
 

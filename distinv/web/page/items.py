@@ -117,7 +117,7 @@ class Curve(NamedTuple):
 
 
 def curve_of(entries: Sequence[LedgerEntry], levels: Sequence[Level]) -> Curve:
-    """Build the chart from at least one ledger entry, newest first.
+    """Build the chart from ledger entries. `entries` is sorted newest first and is never empty.
 
     `levels` supplies the stock at locations that the entries do not mention.
     """

@@ -12,7 +12,7 @@ from attrs import frozen
 from distinv.model import Item
 
 _NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
-"""At most seven digits, so that a barcode (eight or more) is never read as a quantity."""
+"""Matches a quantity of up to seven digits. Barcodes have eight or more, so they never match."""
 
 
 class FormError(Exception):

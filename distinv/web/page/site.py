@@ -39,7 +39,7 @@ View = Callable[[Visit], Awaitable[Response]]
 CONFIRM_EVERY_S = 1.0
 """Interval between credential checks. A revoked credential can see the page for this long."""
 _OPEN_PAGE_S = 2.0
-"""A visitor's page counts as open for this long after their credential was last confirmed."""
+"""Time after the last credential check during which a visitor's page is considered open."""
 _YEAR_S = 365 * 24 * 3600
 _FIELDS_MAX = 20
 _STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "image/svg+xml"}
@@ -60,7 +60,9 @@ class Site:
         self._keys = keys
         self._limit = limit
         self._confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims, float]]
-        """The confirmed claims of each visitor's client, and the time of confirmation."""
+        """Maps each visitor's client to its claims and the time when a server last confirmed
+        them.
+        """
         self._confirmed = WeakKeyDictionary()
 
     def routes(self) -> list[Route]:
@@ -149,7 +151,7 @@ class Site:
         try:
             claims = await client.whoami(timeout=None if known is None else CONFIRM_EVERY_S)
             if claims is None or not claims.may("read"):
-                raise PermissionDenied("The credential lacks the right to read.")
+                raise PermissionDenied("The credential does not have the 'read' right.")
         except PermissionDenied as denied:
             self._confirmed.pop(client, None)
             raise RequestError(401, denied.code, str(denied)) from None

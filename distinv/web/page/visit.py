@@ -94,7 +94,10 @@ class Visit:
         return f"?{urlencode({**self.query, **changes})}"
 
     def key(self, action: str) -> str:
-        """Return a form's idempotency key, reusing it after any failure except a rejection."""
+        """Return the idempotency key for a form.
+
+        A failed form keeps its key, unless the inventory rejected the command.
+        """
         again = self._status not in (404, 409, 422) and self.form.get("action") == action
         return (again and self.form.get("key")) or f"page-{secrets.token_hex(12)}"
 
@@ -119,7 +122,7 @@ class Visit:
         return Response(status_code=304, headers={**_HEADERS, "ETag": self.version})
 
     def fail(self, error: errors.DistinvError | FormError | RequestError) -> None:
-        """Record an error, so that the rendered page shows it and has its status code."""
+        """Record an error. The page then shows the message and uses the error's HTTP status."""
         if isinstance(error, FormError):
             self._problem, self._status = str(error), 400
             return
