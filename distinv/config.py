@@ -44,8 +44,10 @@ class Timing:
     whether the leader's port is still open.
     """
     watchdog_us: int = 600 * MILLISECOND
-    """Time without a leader after which a server nominates itself, plus a random delay of up to the
-    same length. Other servers' campaigns do not restart this timer.
+    """Time that a server waits without a leader before it starts an election.
+
+    A random delay of up to the same length is added. Campaigns by other servers do not restart this
+    timer.
     """
     quorum_us: int = 600 * MILLISECOND
     """Time without a quorum after which a leader steps down (twice `suspect_floor_us`)."""
@@ -66,8 +68,10 @@ class Timing:
     evict_after_us: int = 600 * SECOND
     """Time after which a silent voter is replaced. This is long enough for a machine to reboot."""
     admin_timeout_us: int = 2 * SECOND
-    """Time that a leader spends on a request to add or remove a voter before it replies "not yet".
-    It is shorter than `client_read_us`, after which the client would try another server.
+    """Time that a leader waits for a voter to be added or removed before it tells the client to
+    retry.
+
+    This is shorter than `client_read_us`, so that the client does not switch to another server.
     """
     retry_us: int = 100 * MILLISECOND
     """Interval at which an unanswered prepare, probe or pull is resent."""
@@ -80,15 +84,14 @@ class Timing:
     discovery_window_us: int = 1_500 * MILLISECOND
     """Time that uninitialized servers listen for a cluster before proposing a new one."""
     identity_check_us: int = 60 * MILLISECOND
-    """Duration of the identity check, in which a restarting server asks whether another process has
-    its id.
+    """Duration of the identity check. During this check, a restarting server asks whether another
+    process is using the same server id.
 
-    This is long enough for three probes, each of which gives the other process one turn of its loop
-    (`tick_us`) to reply. It is well below `suspect_floor_us`, so the check does not hold up an
-    election.
+    The check is long enough for three probes, each of which waits `tick_us` for a reply. It is much
+    shorter than `suspect_floor_us`, so it does not delay an election.
     """
     link_nak_us: int = 10 * MILLISECOND
-    """Time that a gap in a link's stream may remain before the missing data is requested again."""
+    """Time that a receiver waits for missing data before it requests a retransmission."""
     link_ack_us: int = 5 * MILLISECOND
     """Time that an acknowledgement may be delayed to share a datagram with other data."""
     link_retransmit_us: int = 60 * MILLISECOND
@@ -108,9 +111,11 @@ class Timing:
     other work.
     """
     snapshot_rest_us: int = 10 * SECOND
-    """Minimum interval between snapshots taken for other servers, since each one copies the whole
-    store. This is also the delay before a server that received an unusable snapshot (of a newer
-    format, for example) requests another.
+    """Minimum interval between snapshots that are taken for other servers. Each snapshot copies the
+    whole store.
+
+    A server also waits this long to request another snapshot if it cannot use the one it received
+    (because the format is too new, for example).
     """
     snapshot_rest_ceiling_us: int = 300 * SECOND
     """Maximum delay after an unusable snapshot. The delay doubles after each failure, because every
@@ -148,18 +153,20 @@ class Timing:
     client_ping_us: int = 100 * MILLISECOND
     """Interval at which a client with pending requests pings its server."""
     client_named_us: int = 10 * MILLISECOND
-    """Minimum interval between probes of a server that is reported to be the leader.
+    """Minimum interval between pings to a server that is reported to be the leader.
 
-    One leader change can produce several reports. A faulty server can trigger at most 100 probes
-    per second, and these cost less than the messages that trigger them.
+    One leader change can produce several reports. With this limit, a faulty server can trigger at
+    most 100 pings per second, and each ping costs less than the report that triggered it.
     """
     client_answer_us: int = 1 * SECOND
-    """Time after which a client leaves a server that is alive but has answered none of its
-    commands, and resends them. It doubles with each consecutive timeout, up to 8-fold.
+    """Time that a client waits for a running server to answer a command. After that, the client
+    switches servers and resends its commands.
+
+    The time doubles with each consecutive timeout, up to 8 times this value.
     """
     client_read_us: int = 3 * SECOND
-    """Time after which a client switches from a server that has answered no query. It is long
-    enough for computing a digest.
+    """Time that a client waits for a server to answer a query before it switches servers. This is
+    long enough for the server to compute a digest.
     """
     client_denied_us: int = 1 * SECOND
     """Time for which servers must keep rejecting the client's key (at least twice) before calls
@@ -176,10 +183,11 @@ class Timing:
     alarm_us: int = 60 * SECOND
     """Interval at which a problem that needs an operator is logged again."""
     commit_check_us: int = 10 * SECOND
-    """Idle time after which a server that has observers (such as metrics) requests an empty log
-    entry.
+    """Idle time after which a server requests an empty log entry, to check that the log still
+    works.
 
-    If the log cannot commit entries, this reveals the problem before the next sale fails.
+    This reveals a problem before the next sale fails. Only servers with observers (such as metrics)
+    run the check.
     """
     store_flush_us: int = 200 * MILLISECOND
     """Maximum time from the first entry of a store transaction to its commit."""
@@ -209,25 +217,27 @@ class SharedLimits:
     """Maximum length of a reason or a unit, which should be a single word."""
     attributes_bytes: int = 16_384
     scale_max: int = 12
-    """Maximum scale of an item. At this scale, `quantity_max` is still one whole unit."""
+    """Maximum number of decimal places in an item's quantities. With this many places,
+    `quantity_max` equals one whole unit.
+    """
     batch_bytes: int = 1 << 20
     """Maximum size of a command, and of all the commands in one log entry."""
     effects_bytes: int = 2 << 20
-    """Maximum size of one command's effects in the ledger. A watcher must be able to receive them
-    in one message.
+    """Maximum size of the ledger data that one command produces. The data must fit in a single
+    message to a watcher.
     """
     key_chars: int = 128
     keys_max: int = 1_000_000
     keys_kept_us: int = 7 * 24 * 3600 * SECOND
     keys_forgotten: int = 1_024
-    """Maximum number of expired idempotency keys removed per log entry (twice the number of
-    commands that an entry can hold).
+    """Maximum number of expired idempotency keys that are removed for each log entry. This is twice
+    the number of commands that an entry can hold.
     """
     sessions_max: int = 10_000
     session_kept_us: int = 24 * 3600 * SECOND
     session_window: int = 1_024
     session_results_bytes: int = 1 << 20
-    """Size above which a recorded result is trimmed to its seq and code."""
+    """Maximum size of a stored result. For a larger result, only the seq and the code are kept."""
     locations_max: int = 10_000
     """Maximum number of locations. All locations are kept in memory."""
     reservations_max: int = 100_000
@@ -244,7 +254,7 @@ class SharedLimits:
     """Maximum number of open stocktakes. A stocktake of 5,000 lines takes about 500 kB."""
 
     def __attrs_post_init__(self) -> None:
-        """Convert the limits to 63-bit integers, since other values would stop every server."""
+        """Convert the limits to 63-bit integers. Any other value would make every server stop."""
         for field in fields(SharedLimits):
             value, least = getattr(self, field.name), 1 if field.name == "sessions_max" else 0
             if not isinstance(value, int | float) or not value >= least:
@@ -276,8 +286,8 @@ class Limits(SharedLimits):
     link_window_bytes: int = 256 << 10
     """Maximum data in flight on one link. It is below the kernel's default receive buffer."""
     link_queue_bytes: int = 16 << 20
-    """Maximum data queued on one link beyond its window. A peer whose queue would exceed this has
-    to catch up instead.
+    """Maximum amount of data that can wait to be sent on one link. If the queue would exceed this
+    limit, the peer has to fetch the missing entries later.
     """
     link_reorder_bytes: int = 8 << 20
     replay_window: int = 1_024
@@ -286,8 +296,8 @@ class Limits(SharedLimits):
     A datagram that arrives later than that is treated as a replay.
     """
     hello_attempts: int = 4
-    """Number of times that a handshake with an unresponsive address is attempted if no data is
-    queued for that address.
+    """Maximum number of handshake attempts with an unresponsive address. The limit applies only if
+    no data is queued for that address.
     """
     notices_max: int = 256
     """Number of addresses tracked to rate-limit warnings. The oldest is evicted first."""
@@ -300,8 +310,8 @@ class Limits(SharedLimits):
     """
     pending_reads: int = 16_384
     pull_bytes: int = 256 << 10
-    """Size of one catch-up step. A link can carry this much within `pull_stall_us`, even at 30 %
-    packet loss.
+    """Amount of data that a lagging server fetches per request. A link can transfer this much
+    within `pull_stall_us`, even at 30 % packet loss.
     """
     log_cache_bytes: int = 16 << 20
     """Size of the in-memory cache of applied entries for servers that lag."""
@@ -318,8 +328,8 @@ class Limits(SharedLimits):
     log_keep_bytes: int = 64 << 20
     """Maximum total size of the entries kept for `log_keep_entries`."""
     log_growth_percent: int = 25
-    """Growth of a shared log, as a percentage of the last snapshot's size, that triggers the next
-    snapshot. Each snapshot writes the whole store to the log service.
+    """How much a shared log must grow before the next snapshot is taken, as a percentage of the
+    last snapshot's size. Each snapshot writes the whole store to the log service.
     """
     append_window_entries: int = 1_024
     """Maximum number of entries in flight to a follower that is catching up."""
@@ -333,14 +343,16 @@ class Limits(SharedLimits):
     can go below it.
     """
     dissolved_remembered: int = 8
-    """Number of recently dissolved clusters that a server remembers and reports to their former
-    members. The list must fit in one datagram.
+    """Number of recently dissolved clusters that a server remembers. The server tells former
+    members that their cluster was dissolved. The list must fit in one datagram.
     """
     bootstrap_rejections_max: int = 1_000
-    """Number of bootstrap proposals that an uninitialized server rejects before ignoring more."""
+    """Maximum number of bootstrap proposals that an uninitialized server rejects. It ignores any
+    further proposals.
+    """
     catch_up_max_entries: int = 10_000
-    """Maximum number of entries that a candidate fetches to catch up. If it lacks more, it lets the
-    more up-to-date server lead, so that the cluster does not have to wait.
+    """Maximum number of entries that a candidate fetches to catch up. A candidate that is further
+    behind lets the more up-to-date server become leader, so that the cluster does not have to wait.
     """
     journal_segment_bytes: int = 8 << 20
     """Size of a journal segment (about 900 batches). Segments are zero-filled in advance, which
@@ -377,9 +389,9 @@ class Limits(SharedLimits):
     blocks the server for a few milliseconds. A level that changed many times counts as one row.
     """
     store_ahead_rows: int = 500
-    """Number of ledger rows per batch that the store writes before it commits.
+    """Number of ledger rows that the store writes at a time while a transaction is still open.
 
-    Ledger rows can be written early because they never change.
+    Ledger rows can be written before the commit because they never change.
     """
     store_flush_entries: int = 1_000
     """Maximum number of entries applied in one transaction. Entries lost in a crash are applied
@@ -453,8 +465,8 @@ class Network:
     switched network.
     """
     probe_tries: int = 3
-    """Number of attempts per probe, in case one is lost. Together they take much less than
-    `suspect_floor_us`.
+    """Number of times that a probe is sent, in case a datagram is lost. All attempts together take
+    much less time than `suspect_floor_us`.
     """
     discovery_refresh_us: int = 5 * SECOND
     """Interval at which discovery is refreshed while a server is missing. It is long enough not to
@@ -509,8 +521,8 @@ def local() -> Config:
 def test() -> Config:
     """Return the settings for in-memory clusters.
 
-    Most timeouts are unchanged, because waiting is free under a simulated clock. Discovery is
-    shorter, and so is the identity check, since turns take less time there.
+    Most timeouts are unchanged, because waiting costs nothing under a simulated clock. Discovery
+    and the identity check are shorter, because in-memory servers respond faster.
     """
     timing = evolve(
         Timing(), discovery_window_us=300 * MILLISECOND, identity_check_us=15 * MILLISECOND

@@ -61,14 +61,17 @@ class EntryKind(IntEnum):
     """Type of an entry's payload. Only add members, because the numbers are stored and sent."""
 
     NOOP = 0
-    """No payload. This is the first entry of a new leader (invariant 4)."""
+    """An entry without a payload. A new leader appends it first (invariant 4)."""
     VOTERS = 1
-    """A `VoterSet`. The first entry of every log has this kind, and bootstraps the cluster."""
+    """The payload is a `VoterSet`. Every log starts with such an entry, which bootstraps the
+    cluster.
+    """
     COMMANDS = 2
     """A batch of client commands (`distinv.wire.batch.LogCommand`)."""
     DISSOLVED = 3
-    """A `Successor`. Once this entry is committed, the cluster is dissolved in favor of another
-    with the same name, and later entries have no effect. Such a log contains no client commands.
+    """The payload is a `Successor`. Committing this entry dissolves the cluster in favor of another
+    cluster with the same name. Later entries have no effect. A log with this entry never contains
+    client commands.
     """
 
 

@@ -270,8 +270,8 @@ class LowStock:
 class _LazyLevels:
     """Base class that builds a receipt's `levels` on first access.
 
-    Most callers never read them, and building them eagerly took a quarter of the client's time for
-    an order of 20 lines.
+    Most callers never read the levels. Building them up front would take a quarter of the client's
+    time for an order of 20 lines.
     """
 
     __slots__ = ("_make_levels",)
@@ -307,7 +307,9 @@ class Receipt(_LazyLevels):
 
 
 def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Receipt:
-    """Make a new receipt build its levels with `make` on first access. Return the receipt."""
+    """Set up a new receipt so that it calls `make` when `levels` is first read. Return the
+    receipt.
+    """
     object.__delattr__(receipt, "levels")
     object.__setattr__(receipt, "_make_levels", make)
     return receipt
@@ -374,8 +376,10 @@ class Change:
     """
     reason: str = ""
     reference: str | None = None
-    """The command's reference, or None if the operations of an `execute` have different references.
-    Likewise, `reason` is empty if their reasons differ. See `entries` for both.
+    """The command's reference.
+
+    If an `execute` combines operations with different references, this is None. If their reasons
+    differ, `reason` is empty. `entries` has the reference and reason of each operation.
     """
     lines: tuple[ChangeLine, ...] = ()
     subjects: tuple[Subject, ...] = ()

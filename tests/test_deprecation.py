@@ -24,7 +24,7 @@ def test_old_calls_module_warns_and_names_its_replacement() -> None:
     assert [warning.filename for warning in caught] == [__file__]
 
 
-def test_star_import_of_moved_module_gets_its_names() -> None:
+def test_star_import_from_a_moved_module_still_works() -> None:
     namespace: dict[str, object] = {}
     with pytest.warns(DeprecationWarning, match="is deprecated"):
         exec("from distinv.inventory.calls import *", namespace)
@@ -46,7 +46,7 @@ def test_deprecated_name_warns_and_unknown_name_raises(module: ModuleType) -> No
         module.Other  # noqa: B018
 
 
-def test_deprecated_aliases_leave_lazy_names_working(module: ModuleType) -> None:
+def test_deprecated_aliases_do_not_break_lazy_imports(module: ModuleType) -> None:
     vars(module).update(__getattr__=str.upper, __dir__=lambda: ["lazy"])
     deprecated_aliases("shop", {"Article": "distinv.Item"})
     assert module.lazy == "LAZY"
@@ -54,7 +54,7 @@ def test_deprecated_aliases_leave_lazy_names_working(module: ModuleType) -> None
 
 
 @pytest.mark.parametrize("module", ["distinv.multicast.api", "distinv.runtime.observers"])
-def test_star_import_gets_old_and_new_names(module: str) -> None:
+def test_star_import_includes_both_old_and_new_names(module: str) -> None:
     """The second module has an `__all__`, and the first does not."""
     namespace: dict[str, object] = {}
     with pytest.warns(DeprecationWarning, match="is deprecated"):

@@ -14,7 +14,7 @@ def test_released_api_is_still_supported() -> None:
     assert breaking_changes(released) == []
 
 
-def test_new_listing_passes_the_check_and_keeps_deprecated_names() -> None:
+def test_regenerated_api_listing_is_compatible_and_keeps_deprecated_names() -> None:
     listing = entries(make_listing("distinv.inventory.calls.MAIN\ndistinv.Removed\n"))
     assert breaking_changes(listing) == []
     assert "distinv.inventory.calls.MAIN" in listing

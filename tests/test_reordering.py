@@ -45,7 +45,7 @@ def test_segment_stays_missing_if_buffer_is_full() -> None:
     assert taken == ["0", "1", "2", "3"]
 
 
-def test_give_up_clears_all_gaps() -> None:
+def test_giving_up_forgets_all_missing_segments() -> None:
     order = Reordering[str](0, len, bytes_max=9)
     take(order, 2, [])
     order.reveal(5, ask_at=7)

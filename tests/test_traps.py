@@ -202,7 +202,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "core/test_pitfalls_voters.py::test_largest_promise_fits_in_one_datagram",
     ),
     "clients stuck on a server that has no quorum": (
-        "client/test_client_leader.py::test_leaderless_server_is_left_before_silence_timeout",
+        "client/test_client_leader.py::test_client_leaves_a_leaderless_server_without_waiting_for_a_timeout",
         "client/test_client_leader.py::test_leader_without_quorum_raises_no_quorum",
         "server/test_client_handler.py::test_read_without_quorum_fails_with_no_quorum",
     ),
@@ -254,7 +254,7 @@ def _tests_of(path: Path) -> frozenset[str]:
 
 
 @pytest.mark.parametrize("trap", TRAPS)
-def test_tests_named_for_a_trap_exist(trap: str) -> None:
+def test_tests_listed_for_each_known_pitfall_exist(trap: str) -> None:
     for witness in TRAPS[trap]:
         file, _, name = witness.partition("::")
         if name:
@@ -265,7 +265,7 @@ def test_tests_named_for_a_trap_exist(trap: str) -> None:
             assert witness.removeprefix("bug ") in INJECTED_BUGS, witness
 
 
-def test_every_transcript_and_injected_bug_belongs_to_a_trap() -> None:
+def test_every_transcript_and_injected_bug_is_listed_under_a_known_pitfall() -> None:
     named = {witness for witnesses in TRAPS.values() for witness in witnesses}
     transcripts = {path.name for path in (TESTS / "transcripts").glob("*.txt")}
     bugs = {f"bug {name}" for name in INJECTED_BUGS}

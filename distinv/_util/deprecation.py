@@ -21,11 +21,12 @@ def _warn(old: str, new: str) -> None:
 def deprecated_aliases(
     module: str, names: Mapping[str, str] | None = None, *, moved_to: Sequence[str] = ()
 ) -> None:
-    """Make old names available in a module. Each use warns, and names the replacement.
+    """Make old names available in a module. Using an old name emits a warning that gives the new
+    name.
 
-    Call this at the end of the module, with its `__name__`. `names` maps an old name to the new
-    one, as a dotted path if it is in another module. `moved_to` is for a whole module that has
-    moved: it lists the modules that now have its names, the preferred one first.
+    Call this at the end of the module, and pass the module's `__name__`. `names` maps each old name
+    to its new name. A new name in another module is written as a dotted path. If the whole module
+    has moved, list the new modules in `moved_to`, with the preferred module first.
 
     Type checkers do not see the aliases, unless the module also imports them under `TYPE_CHECKING`.
     """

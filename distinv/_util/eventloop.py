@@ -120,7 +120,7 @@ class Detached:
         """A strong reference to the task, since asyncio keeps only weak ones."""
 
     async def open(self) -> None:
-        """Enter the context, or raise its error."""
+        """Enter the context manager in its own task. If entering fails, raise the error here."""
         if (loop := _asyncio_loop()) is not None:
             self._task = loop.create_task(self._hold())
         else:
@@ -158,10 +158,12 @@ class Detached:
 
 
 async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> None:
-    """Close an exit stack that cancels a task group. `error` is the body's exception, if any.
+    """Close an exit stack that cancels a task group.
 
-    An ordinary exception is not passed to the group, which would wrap it. A cancellation is passed
-    in; otherwise the group would raise its own, and an outer scope could swallow a Ctrl-C.
+    `error` is the exception that the `async with` block raised, if any. An ordinary exception is
+    not passed to the task group, because the group would wrap it. A cancellation is passed to the
+    group. Otherwise the group would raise a new cancellation, and an outer scope could swallow a
+    Ctrl-C.
     """
     if _asyncio_loop() is not None and isinstance(error, anyio.get_cancelled_exc_class()):
         await stack.__aexit__(type(error), error, error.__traceback__)
@@ -263,10 +265,10 @@ class Alarm:
         self._at = 0.0
         """The deadline, on the clock of `_loop`."""
         self._timer: asyncio.TimerHandle | None = None
-        """A timer that fires at or before `_at`.
+        """A timer that fires at or before the deadline (`_at`).
 
-        The deadline is usually postponed many times, and rearming a timer that fired early is
-        cheaper than replacing it on every change.
+        The deadline is usually postponed many times. It is cheaper to let the timer fire early and
+        restart it than to replace the timer on every change.
         """
         self._timer_at = 0.0
         """Deadline of `_timer`. On uvloop, a timer that is due immediately has no `when` method."""
@@ -279,7 +281,7 @@ class Alarm:
             self._waiter.set_result(None)
 
     def set(self, wait_s: float) -> None:
-        """Ring in `wait_s` seconds, replacing the previous deadline."""
+        """Set the alarm to ring in `wait_s` seconds. This replaces the previous deadline."""
         if self._loop is None:
             self._scope.deadline = anyio.current_time() + wait_s
             return

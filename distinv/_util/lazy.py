@@ -8,13 +8,14 @@ from importlib import import_module
 
 
 def export_lazily() -> None:
-    """Give the calling package the names that it imports from distinv under `TYPE_CHECKING`.
+    """Make the calling package export its public names lazily.
 
-    Sets the package's `__all__`, `__getattr__` and `__dir__`. Call this in the `else` branch, so
-    that type checkers do not see `__getattr__`: they would accept any misspelled name.
+    The public names are those that the package imports from distinv under `if TYPE_CHECKING`. This
+    function sets the package's `__all__`, `__getattr__` and `__dir__`. Call it in the `else`
+    branch, because type checkers accept any misspelled name if they see `__getattr__`.
 
-    The imports are read from the caller's bytecode, as `modulefinder` reads them. Unlike the source
-    or a stub file, bytecode is also present in a frozen or source-less installation.
+    The imports are read from the caller's bytecode, as `modulefinder` does. Bytecode is present
+    even in a frozen installation, which has no source or stub files.
     """
     frame = sys._getframe(1)
     namespace, package = frame.f_globals, frame.f_globals["__name__"]

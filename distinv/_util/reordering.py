@@ -14,7 +14,7 @@ class Gap(msgspec.Struct):
     """A segment that was sent but has not arrived."""
 
     ask_at: int
-    """Time at which to request the segment next."""
+    """Time of the next request to retransmit the segment."""
     asked: int = 0
 
 
@@ -43,7 +43,7 @@ class Reordering(Generic[Segment]):
     def keep(self, number: int, segment: Segment, ask_at: int) -> None:
         """Buffer an out-of-order segment, if there is space.
 
-        Any gaps that it reveals are scheduled to be requested at `ask_at`.
+        If earlier segments turn out to be missing, they will be requested at the time `ask_at`.
         """
         size = self._size_of(segment)
         if number in self.early or self.early_bytes + size > self._bytes_max:
@@ -57,13 +57,18 @@ class Reordering(Generic[Segment]):
             self.known = number + 1
 
     def reveal(self, end: int, ask_at: int) -> None:
-        """Record that all segments below `end` were sent, and mark the unseen ones as missing."""
+        """Record that the peer has sent all segments below `end`.
+
+        Segments that have not arrived are marked as missing.
+        """
         for number in range(self.known, end):
             self.gaps[number] = Gap(ask_at)
         self.known = max(self.known, end)
 
     def close_gap(self, segment: Segment) -> Iterator[Segment]:
-        """Fill the first gap; yield `segment` and the buffered segments that it unblocks."""
+        """Accept the first missing segment. Yield it, and then the buffered segments that directly
+        follow it.
+        """
         del self.gaps[self.next]
         self.next += 1
         yield segment
@@ -82,6 +87,8 @@ class Reordering(Generic[Segment]):
         """Assert the invariants (used by tests)."""
         assert [*self.gaps] == sorted(self.gaps)
         assert sorted([*self.gaps, *self.early]) == [*range(self.next, self.known)]
-        assert self.next not in self.early, "the next segment must not stay buffered"
+        assert self.next not in self.early, (
+            "the next segment should have been delivered, but it is still in the buffer"
+        )
         assert self.early_bytes == sum(map(self._size_of, self.early.values()))
         assert self.early_bytes <= self._bytes_max

@@ -15,10 +15,10 @@ class Throttle:
         return len(self._allowed_at)
 
     def allows(self, key: Hashable, now: int) -> bool:
-        """Return whether this key's interval has elapsed, and if so start a new one.
+        """Return whether the rate limit allows an event for this key. If so, start a new interval.
 
-        While the maximum number of keys is in use, new keys are rejected, because only a faulty or
-        hostile sender produces that many.
+        New keys are rejected while the table is full. Only a faulty or hostile sender produces
+        enough keys to fill it.
         """
         last = self._allowed_at.get(key)
         if last is not None and now - last < self._interval_us:

@@ -61,7 +61,7 @@ def rows_of(lines: Lines) -> tuple[LineRow, ...]:
 
 
 _OPTIONS = frozenset({"reason", "reference", "note", "occurred_at", "idempotency_key"})
-"""Keys of `calls.CommandOptions` that the builders accept."""
+"""Names of the keyword options that every command accepts (see `calls.CommandOptions`)."""
 
 
 def check_keywords(options: Mapping[str, Any], known: frozenset[str], what: str) -> None:
@@ -138,7 +138,7 @@ def level_cursor(after: Cursor) -> tuple[str, str]:
         return text(after), "\U0010ffff"
     sku, location = after if isinstance(after, tuple) and len(after) == 2 else (None, None)
     if not isinstance(sku, str) or not isinstance(location, str):
-        raise InvalidRequest("after must be a SKU or the `next` of a page of levels.")
+        raise InvalidRequest("`after` must be a SKU, or the `next` cursor of a previous page.")
     return sku, location
 
 
@@ -150,4 +150,6 @@ def ledger_cursor(after: Cursor, newest_first: bool) -> tuple[int, int]:
         seq, line = after
         if isinstance(seq, int) and isinstance(line, int):
             return seq, line
-    raise InvalidRequest("after must be a seq or the `next` of a page of the ledger.")
+    raise InvalidRequest(
+        "`after` must be a seq, or the `next` cursor from a previous page of the ledger."
+    )

@@ -35,7 +35,9 @@ class AsyncStream(Generic[T]):
     """An async iterator over values that arrive in batches. It does not need to be closed."""
 
     def __init__(self, more: Callable[[], Awaitable[Iterable[T] | None]]) -> None:
-        """`more` must return the next batch, or None at the end."""
+        """Create the iterator. The function `more` must return the next batch, or None at the
+        end.
+        """
         self._more = more
         self._ready: deque[T] = deque()
 

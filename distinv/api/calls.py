@@ -141,7 +141,9 @@ class Call(Generic[T_co]):
     idempotency_key: str | None
     read: Callable[[Accepted, str | None], T_co]
     sellable_by_default: tuple[str, ...] = ()
-    """Locations that this command makes sellable only because the caller omitted `sellable`."""
+    """Locations for which the caller omitted `sellable`, so that they become sellable by
+    default.
+    """
 
     def encode(self) -> bytes:
         """Encode the command.

@@ -44,7 +44,9 @@ def needs_fallback(call: Call[Any], error: DistinvError) -> bool:
 
 
 def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
-    """Replace each `EnsureLocation` with a `PutLocation` that keeps the current setting."""
+    """Replace each `EnsureLocation` operation with a `PutLocation` that leaves `sellable`
+    unchanged.
+    """
     sellable = {each.name: each.sellable for each in existing}
     operations: list[Operation] = []
     for each in call.operations:
@@ -66,7 +68,7 @@ def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:
 
 
 def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
-    """Warn about each existing location that became sellable because `sellable` was omitted."""
+    """Warn if an existing location became sellable because the caller omitted `sellable`."""
     if accepted.replayed:
         return
     closed = {row.name for row in accepted.locations if not row.sellable}

@@ -330,10 +330,10 @@ def _still_open(reservation: Reservation) -> Reservation:
 def _blocking_hold(
     method: Method[P, AbstractAsyncContextManager[Reservation]],
 ) -> Method[P, AbstractContextManager[Reservation]]:
-    """Derive the blocking `hold`, taking only the signature and docstring from `method`.
+    """Build the blocking version of `hold`, with the signature and docstring of the async `method`.
 
-    Running `method` would be unsafe, because an event loop that shuts down closes all async
-    generators that were started in it.
+    The blocking version never calls `method`. That would be unsafe, because an event loop closes
+    all its async generators when it shuts down.
     """
 
     @contextmanager

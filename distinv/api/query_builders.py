@@ -225,7 +225,7 @@ def list_items(
         **options: See `ReadOptions`.
     """
     if after is not None and not isinstance(after, str):
-        raise InvalidRequest("after must be a SKU or the `next` of a page of items.")
+        raise InvalidRequest("`after` must be a SKU, or the `next` cursor of a previous page.")
     query = queries.ItemListQuery(text(prefix), text(after), exact_int(limit))
     return _prepare_page(
         query, options, lambda page: [item_of(row, page.seq) for row in page.items]
@@ -332,7 +332,9 @@ def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:
 
 
 def resolve(key: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Resolution]:
-    """Look up a command's outcome. If the command is still undecided, see `Resolution.session`."""
+    """Look up the outcome of a command. If the outcome is not yet known, see
+    `Resolution.session`.
+    """
     plain = text(key)
     return _prepare(
         queries.ResolveQuery(plain), options, lambda answer: resolution_of(plain, answer)
@@ -438,7 +440,7 @@ def list_low_stock(
         **options: See `ReadOptions`.
     """
     if after is not None and not isinstance(after, str):
-        raise InvalidRequest("after must be a SKU or the `next` of a page of low stock.")
+        raise InvalidRequest("`after` must be a SKU, or the `next` cursor of a previous page.")
     query = queries.LowStockQuery(text(prefix), text(after), exact_int(limit))
     return _prepare_page(query, options, lambda page: map(low_stock_of, page.rows))
 

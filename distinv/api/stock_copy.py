@@ -1,7 +1,8 @@
-"""An in-memory copy of all items and levels, loaded from lists and updated from the history.
+"""An in-memory copy of all items and stock levels.
 
-History rows hold the resulting quantities, not just the differences. It is therefore harmless to
-apply a row that the lists already reflect, provided that all later rows are applied too.
+The copy is loaded with list queries, and then updated from the history. History rows contain the
+resulting quantities, not just the differences. It is therefore harmless to apply a change that the
+copy already includes, provided that all later changes are applied too.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ _SEARCHES_KEPT = 16
 
 Selection: TypeAlias = Literal["all", "low", "sold-out"]
 _Quantities: TypeAlias = tuple[int, int, int, int]
-"""On hand, reserved, committed, version."""
+"""The fields of a stock level, as the tuple `(on_hand, reserved, committed, version)`."""
 
 
 class StockCopy:
@@ -44,17 +45,17 @@ class StockCopy:
         self.items: dict[str, Item] = {}
         self.locations: dict[str, Location] = {}
         self.reorder_points: dict[str, int] = {}
-        """Known reorder points by SKU.
+        """Maps SKUs to their reorder points, where known.
 
-        Every item that is low on stock is included, because the history records a reorder point
-        whenever the stock crosses it.
+        The reorder point of every low-stock item is known, because the history records a reorder
+        point whenever the stock crosses it.
         """
         self._levels: dict[str, dict[str, _Quantities]] = {}
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
         self._barcodes: dict[str, list[str]] = {}
         self._short: dict[Selection, set[str]] = {"low": set(), "sold-out": set()}
         self._changed: dict[str, None] = {}
-        """SKUs whose membership in `_short` must be recomputed."""
+        """SKUs that have changed, and must be checked again for being low on stock or sold out."""
         self._searches: dict[str, list[str]] = {}
         """Cache of sorted SKUs by search text, cleared when the catalog changes."""
 

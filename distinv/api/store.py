@@ -122,7 +122,9 @@ class StoreBackend(Backend):
         self._clock = StoreClock(clock)
         self._lock = RLock()
         self._changed = Condition(self._lock)
-        """Condition that wakes up watches. Other calls use its lock directly, which is faster."""
+        """Condition variable that wakes up watches. Other calls acquire `_lock` directly, which is
+        faster.
+        """
         self._process = os.getpid()
         self._session: int | None = None
 

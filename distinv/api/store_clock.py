@@ -53,7 +53,9 @@ def _machine_clock() -> Callable[[], Reading]:
 
 
 def _given_clock(clock: Callable[[], int]) -> Callable[[], Reading]:
-    """Return a function that reads a custom clock, and counts its forward steps as elapsed time."""
+    """Return a function that reads a custom clock. Elapsed time is derived from how far the clock
+    advances.
+    """
     before_us: int | None = None
     passed_us = 0
 

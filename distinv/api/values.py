@@ -212,7 +212,9 @@ def last_reservation(accepted: Accepted, key: str | None) -> Reservation:
 
 
 def closed_error(reservation: Reservation) -> errors.ReservationClosed:
-    """Return the error for a replayed `hold` whose reservation has already ended."""
+    """Return the error for a `hold` call whose idempotency key belongs to a reservation that has
+    ended.
+    """
     state = reservation.state
     kind = errors.ReservationExpired if state == "expired" else errors.ReservationClosed
     return kind(
@@ -225,9 +227,10 @@ def closed_error(reservation: Reservation) -> errors.ReservationClosed:
 
 @contextmanager
 def reading_replayed_result(key: str | None) -> Iterator[None]:
-    """Convert Unavailable to OutcomeUnknown while reading the state of a replayed command.
+    """Convert Unavailable to OutcomeUnknown while fetching the result of a command that was applied
+    earlier.
 
-    Unavailable would wrongly promise that the command was not applied.
+    Unavailable would wrongly tell the caller that the command was not applied.
     """
     try:
         yield
@@ -279,8 +282,9 @@ class Resolution:
     key: str
     status: KeyStatus
     session: int
-    """If the command is undecided, the session that must be closed through the log before the key
-    is queried again.
+    """Id of the session that sent the command, if the outcome is not yet known.
+
+    The client must close this session through the log, and then query the key again.
     """
     outcome: Outcome | None
 

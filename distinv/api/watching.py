@@ -60,14 +60,15 @@ HistoryPosition = tuple[int, int]
 """Position of a history row: its seq, and its number within that seq."""
 
 _END = 1 << 62
-"""A row number that sorts after all expiry rows with the same seq."""
+"""A row number that is higher than any real one, and so marks the end of the rows for a seq."""
 
 
 @frozen
 class WatchToken:
-    """The history position up to which a watch has reported changes.
+    """A position in the history. A watch has reported all changes up to this position.
 
-    If `parts` is set, only that many changes from the last row have been reported.
+    A history row can contain several changes. If only some changes in the last row have been
+    reported, `parts` is their number.
     """
 
     cluster: int
@@ -86,7 +87,9 @@ class WatchToken:
 
     @property
     def position(self) -> tuple[int, int]:
-        """The position to read after. A partially reported row is read again."""
+        """The position after which the watch continues. If a row was only partly reported, it is
+        read again.
+        """
         if self.parts is None:
             return self.seq, self.number
         return (self.seq, self.number - 1) if self.number else (self.seq - 1, _END)
@@ -146,10 +149,11 @@ class Watch:
         )
 
     def read(self, answer: History) -> Iterator[Change | Progress]:
-        """Yield the events in a response, in order. Raises WatchCompacted.
+        """Yield the events in a response, in order.
 
         The first response must come from a linearizable read. Raises InvalidRequest if the watch
-        starts beyond the end of that response, because no such position exists yet.
+        starts at a seq that does not exist yet. Raises WatchCompacted if the watch cannot resume
+        from its token.
         """
         reported = False
         for _, change, effects in self.read_all(answer):
@@ -163,7 +167,9 @@ class Watch:
     def read_all(
         self, answer: History
     ) -> Iterator[tuple[HistoryPosition, Change, tuple[Effect, ...]]]:
-        """Like `read`, but yield every change unfiltered, with its position and effects."""
+        """Yield every change in a response, with its position and effects. Unlike `read`, this
+        applies no filters.
+        """
         first, self.answered = not self.answered, True
         before = self._token
         if not self._cluster:
@@ -262,7 +268,8 @@ class Watch:
 def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> bool:
     """Return whether the server's history differs from the history that the token refers to.
 
-    A server that is behind the token counts as different only if the read was linearizable.
+    If the server has not reached the token's position, this counts as a difference only for a
+    linearizable read.
     """
     if token.checksum is None:
         return False
@@ -279,7 +286,9 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
 def changes_of(
     cluster: int, row: HistoryRow, known: int = 0
 ) -> Iterator[tuple[Change, tuple[Effect, ...]]]:
-    """Yield the changes in one row with their effects, skipping the first `known` changes."""
+    """Yield each change in a history row, together with its effects. `known` is the number of
+    changes to skip.
+    """
     parts = _parts(effects_of(row), expired=row.number > 0)
     checksum = row_checksum(row.time_us, row.body)
     for number, part in enumerate(parts[known:], known + 1):
@@ -289,7 +298,11 @@ def changes_of(
 
 
 def _parts(effects: tuple[Effect, ...], *, expired: bool) -> list[tuple[Effect, ...]]:
-    """Group effects into changes: one for the command, and one for each signal or expiry."""
+    """Group effects into changes.
+
+    The command itself is one change. Each stock signal and each expired reservation is a separate
+    change.
+    """
     signals = [(each,) for each in effects if each.kind in SIGNALS]
     others = tuple(each for each in effects if each.kind not in (*SIGNALS, Kind.KEY))
     changes = [(each,) for each in others] if expired or not others else [others]
@@ -314,14 +327,20 @@ def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
 
 
 def _operations(effects: tuple[Effect, ...]) -> Sequence[Effect]:
-    """Return the effects, excluding releases that are part of applying a stocktake."""
+    """Return the effects of a command. If the command applied a stocktake, omit the reservations
+    that it released.
+    """
     if any(effect.kind == Kind.APPLY_COUNT for effect in effects):
         return [effect for effect in effects if effect.kind != Kind.RELEASE]
     return effects
 
 
 def _shared(effects: Sequence[Effect]) -> tuple[str, str | None]:
-    """Return the reason and reference that all effects share. Each is empty if they differ."""
+    """Return the reason and the reference of a group of effects.
+
+    If the effects have different reasons, the reason is empty. If they have different references,
+    the reference is None.
+    """
     reasons = {each.about.reason or DEFAULT_REASONS.get(each.kind, "") for each in effects}
     references = {each.about.reference or None for each in effects}
     return (

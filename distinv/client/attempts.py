@@ -1,19 +1,20 @@
 """Process-wide tracking of the attempts made with each idempotency key.
 
-Invariant: a call with a key fails with a "not applied" error only if no other attempt with that key
-in this process has possibly been applied, or can still be applied.
+Invariant: a call fails with a "not applied" error only if that is true of every attempt that this
+process made with the same key. None of those attempts may have been applied, or be applied later.
 
-A key is *in doubt* while another call with it is in flight, and after a call has ended without its
-caller learning the outcome (OutcomeUnknown or cancellation). Only a receipt or a rejection settles
-the key. Until then, every failure of a call with that key becomes OutcomeUnknown.
+A key is *in doubt* while another call with that key is in flight. It is also in doubt if a call
+ended before its caller learned the outcome (OutcomeUnknown or cancellation). Only a receipt or a
+rejection settles the key. Until then, every failure of a call with that key becomes OutcomeUnknown.
 
 A rejection, or None from `resolve`, only shows that the key is unused so far. An abandoned attempt
-from another session could still reach the leader later. Both results therefore wait for a *fence*,
-which makes the log decide every abandoned attempt, closing its session if necessary.
+from another session could still reach the leader later. Before returning either result, the client
+therefore runs a *fence*. The fence makes the outcome of every abandoned attempt final, and closes
+the attempt's session if necessary.
 
-The table is process-wide because applications replace their clients. When it is full, old keys move
-to a Bloom filter and stay in doubt. An overflow can thus turn "not applied" into "unknown", but
-never the reverse.
+The table is process-wide because applications replace their clients. When the table is full, old
+keys move to a Bloom filter and stay in doubt. An overflow can thus turn "not applied" into
+"unknown", but never the reverse.
 """
 
 from __future__ import annotations
@@ -45,7 +46,10 @@ _Name: TypeAlias = tuple[str, str]
 """A cluster name and an idempotency key."""
 
 KEYS_MAX = 20_000
-"""Maximum number of keys in doubt tracked exactly (about 15 MB), excluding calls in flight."""
+"""Maximum number of keys with an unknown outcome that the table stores (about 15 MB).
+
+Calls in flight do not count toward this limit. Older keys move to a Bloom filter.
+"""
 _FILTER_BYTES = 1 << 21
 """Size of the Bloom filter. With a million keys, its false positive rate is 1 in 200."""
 
@@ -58,11 +62,13 @@ class _Key:
     events: int = 0
     """Number of attempts and interruptions so far.
 
-    An attempt's result settles the key only if this number has not changed since the attempt began.
+    If this number changes during an attempt, the result of that attempt is not treated as the final
+    outcome for the key.
     """
     doubts: dict[int, dict[int, int]] = Factory(dict)
-    """Number of the last abandoned command in each session, grouped by cluster id (0 if the id was
-    unknown).
+    """Maps a cluster id and a session id to the number of the session's last abandoned command.
+
+    The cluster id is 0 if the client did not know it.
     """
 
     def is_in_doubt(self, cluster_id: int) -> bool:
@@ -81,7 +87,9 @@ class _Table:
         self.renew_lock()
 
     def renew_lock(self) -> None:
-        """Replace the lock, which stays locked in a child if another thread held it at fork."""
+        """Replace the lock after a fork. If another thread held the old lock, the child could never
+        acquire it.
+        """
         self.lock = native_lock()
 
     def enter(self, name: _Name) -> _Key:
@@ -133,7 +141,10 @@ class Attempt:
 
 
 class Attempts:
-    """One client's view of the table. `cluster_id` returns 0 until the client knows the id."""
+    """One client's interface to the process-wide table of idempotency keys.
+
+    The function `cluster_id` returns 0 until the client knows the id of its cluster.
+    """
 
     def __init__(self, cluster_name: str, cluster_id: Callable[[], int] = lambda: 0) -> None:
         self._cluster_name = cluster_name
@@ -153,7 +164,8 @@ class Attempts:
     def end(self, attempt: Attempt, error: DistinvError | None) -> DistinvError | None:
         """Record that a call is no longer in flight, and return the error to raise to its caller.
 
-        If `error` is None, the key stays in doubt until the caller has the result. See `settle`.
+        If `error` is None, the outcome still counts as unknown until the caller receives the
+        result. See `settle`.
         """
         key, entry = attempt.key, attempt.entry
         with _TABLE.lock:
@@ -177,7 +189,7 @@ class Attempts:
         return error
 
     def settle(self, attempt: Attempt, answer: object) -> None:
-        """Settle the key of a finished call, once the caller has received the result or the
+        """Mark the outcome of a call as known, because the caller has received the result or the
         rejection.
         """
         if isinstance(answer, Reservation | Count) and answer.replayed:
@@ -192,9 +204,9 @@ class Attempts:
             _TABLE.enter((self._cluster_name, key)).doubts.setdefault(self._cluster_id(), {})
 
     def checked(self, key: str | None, error: DistinvError) -> DistinvError:
-        """Return the error for a call that failed before `begin`.
+        """Return the error to raise for a call that failed before it was registered with `begin`.
 
-        The error becomes OutcomeUnknown if the key is in doubt.
+        The error becomes OutcomeUnknown if another attempt with the same key may have been applied.
         """
         if key is None:
             return error
@@ -202,19 +214,23 @@ class Attempts:
             return self._checked(key, error)
 
     def has_overtaken(self, attempt: Attempt) -> bool:
-        """Return whether another client's earlier call with the same key may still be in flight."""
+        """Return whether another client made an earlier call with the same key, and that call may
+        still be in flight.
+        """
         with _TABLE.lock:
             return not attempt.was_first and attempt.entry.in_flight > self._in_flight[attempt.key]
 
     def abandoned(self, key: str) -> list[str]:
-        """Return the session keys of the abandoned attempts that a fence must decide."""
+        """Return the session keys of earlier attempts with this idempotency key whose outcome is
+        unknown.
+        """
         with _TABLE.lock:
             entry = _TABLE.keys.get((self._cluster_name, key))
             sessions = entry.doubts.get(self._cluster_id(), {}) if entry else {}
             return [session_key(*session_number) for session_number in sessions.items()]
 
     async def run(self, key: str | None, send: Callable[[], Awaitable[T]]) -> T:
-        """Run `send` as one attempt, for a client whose commands take several steps."""
+        """Run `send`, and track it as a single attempt even if it sends several commands."""
         if key is None:
             try:
                 return await send()
@@ -244,11 +260,11 @@ class Attempts:
         fence: Callable[[], Awaitable[bool]],
         lookup: Callable[[], Awaitable[T | None]],
     ) -> T | None:
-        """Return the result of `lookup`. A result of None is returned only if no attempt can still
-        be applied.
+        """Look up the outcome of a key by calling `lookup`.
 
-        `fence` must return whether it has decided all abandoned attempts. If the key is in doubt,
-        Unavailable is converted to OutcomeUnknown.
+        None is returned only if no attempt can still be applied. The function `fence` must return
+        whether it has made the outcomes of all abandoned attempts final. If an attempt may have
+        been applied, Unavailable is converted to OutcomeUnknown.
         """
         name = self._cluster_name, key
         with _TABLE.lock:
@@ -268,7 +284,8 @@ class Attempts:
                 return None
             raise OutcomeUnknown(
                 "The command has not been applied so far, but another attempt with this "
-                "idempotency key may still be. Send it again with the same key.",
+                "idempotency key may still take effect. Send the command again with the same "
+                "key.",
                 idempotency_key=key,
             )
         if entry is not None:
@@ -294,14 +311,17 @@ class Attempts:
 
 
 def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
-    """Return the error for a call that failed with `cause` while its key was in doubt."""
+    """Return the OutcomeUnknown error for a call that failed with `cause`.
+
+    This is used if an earlier attempt with the same key may have been applied.
+    """
     advice = _ADVICE if parse_session_key(key) is None else "Try to resolve it again."
     # "Not applied" holds only for this call, and would contradict the message's first sentence.
     sentences = re.split(r"(?<=\.) ", str(cause))
     why = "".join(f" {each}" for each in sentences if "not applied" not in each)
     error = OutcomeUnknown(
-        "Another attempt with this idempotency key may have been applied, and this call could not "
-        f"find out ({cause.code}).{why} {advice}",
+        "Another attempt with this idempotency key may have been applied. This call could not "
+        f"determine the outcome ({cause.code}).{why} {advice}",
         idempotency_key=key,
     )
     error.__cause__ = cause

@@ -25,14 +25,16 @@ WARN_AFTER_US = 2_000_000
 """Minimum duration of an outage before it is logged. An election takes less time."""
 
 CHECK_INTERVAL_US = 100_000
-"""Interval between checks of a connection state that has already been logged."""
+"""Interval between checks of whether the connection state has changed since it was logged."""
 
 RETRY_AFTER = 0.1
 """Seconds that a caller is asked to wait after `Overloaded`."""
 
 
 class ConnectionProblems:
-    """Problems noticed while no server was connected, and the errors that they imply."""
+    """Records connection problems while the client has no server, and turns them into errors for
+    callers.
+    """
 
     def __init__(self, cluster_name: str, *, has_key: bool) -> None:
         """`has_key` is true if the client has a key or a credential."""
@@ -41,9 +43,9 @@ class ConnectionProblems:
         self._denied: Notice | None = None
         self._foreign: str = ""
         self.other_history: Address | None = None
-        """Address of a server that has this cluster name but a different history.
+        """Address of a server that has the same cluster name but a different history.
 
-        It is reported if no other server answers.
+        The error message includes this address if no other server answers.
         """
         self.denied_since: int | None = None
         """Time when a server first rejected the client's key or protocol version."""
@@ -74,10 +76,10 @@ class ConnectionProblems:
         if self.other_history is not None and not (connected and reason):
             return HistoryMismatch(
                 f"The cluster {self._cluster_name!r} at {address_text(self.other_history)} lacks "
-                "changes that this client has seen: it was restored from a backup, or is a "
-                f"copy. No server with the client's history answers.{self._foreign} If the "
-                "restore was intended, restart this client, and check the orders confirmed "
-                "since the backup."
+                "changes that this client has seen. It was restored from a backup, or is a copy "
+                "of another cluster. No reachable server has the missing "
+                f"changes.{self._foreign} If the restore was intended, restart this client, and "
+                "check the orders confirmed since the backup."
             )
         if connected:
             return self._not_served(reason)
@@ -121,15 +123,15 @@ class ConnectionProblems:
 def unreachable(leader: Server, current: Server | None) -> DistinvError:
     """Return the error for a call that needs the leader, which this client cannot reach."""
     at = "" if leader.address is None else f" at {address_text(leader.address)}"
-    other = "other servers do" if current is None else f"{_name(current)} does"
+    other = "other servers are" if current is None else f"{_name(current)} is"
     return LeaderUnreachable(
-        f"The leader {_name(leader)} does not answer this client{at}, but {other}. Check for a "
-        "firewall or routing problem."
+        f"This client cannot reach the leader {_name(leader)}{at}, although {other} reachable. "
+        "Check for a firewall or routing problem."
     )
 
 
 class ConnectionState(NamedTuple):
-    """A client's connection to its cluster. A change in this value is worth a log message."""
+    """The state of a client's connection to its cluster. Changes to this state are logged."""
 
     current: Server | None
     """The current server, or None if no server answers."""

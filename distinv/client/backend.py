@@ -46,7 +46,9 @@ from distinv.wire.endpoint import Endpoint
 
 T = TypeVar("T")
 _Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
-"""A submitted command: the call, its waiter, its attempt (if it has a key) and its deadline."""
+"""A submitted command, as the tuple (call, waiter, attempt, deadline). The attempt is None without
+an idempotency key.
+"""
 
 _TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND
 
@@ -164,8 +166,8 @@ class ClientBackend(Backend):
             raise still_unknown(key, error) from error
         if found.status is not KeyStatus.ABSENT:
             raise OutcomeUnknown(
-                "This call was rejected, but another attempt with its idempotency key was "
-                "applied in the meantime. Send it again with the same key to get the result.",
+                "This call was rejected, but another attempt with the same idempotency key has "
+                "since been applied. Send the command again with the same key to get the result.",
                 idempotency_key=key,
             )
 
@@ -180,7 +182,10 @@ class ClientBackend(Backend):
         return await self.attempts.resolve(key, partial(self.fence, key, deadline), lookup)
 
     async def fence(self, key: str, deadline: int) -> bool:
-        """Make the log decide a key's abandoned attempts. Return False if that is not permitted."""
+        """Ensure that every abandoned attempt with this key has a final outcome.
+
+        Return False if this client lacks the permission to do so.
+        """
         # Session ids are only meaningful within one cluster, so learn its id first.
         if not self.cluster_id():
             await self._query_until(query_builders.resolve(key), deadline)
@@ -195,7 +200,9 @@ class ClientBackend(Backend):
         return True
 
     async def _decide(self, key: str, deadline: int) -> Resolution:
-        """Look up a key. For a session key, first make the log decide the command."""
+        """Look up the outcome for a key. For a session key, first ensure that the outcome is
+        final.
+        """
         driver = self.require_driver()
         session = driver.session
         own = parse_session_key(key)
@@ -306,7 +313,7 @@ def span_us(timeout: float) -> int:
 def wrong_event_loop() -> WrongEventLoop:
     """Return the error for a call from another event loop, which could never receive its reply."""
     return WrongEventLoop(
-        "This InventoryClient was opened in another event loop; nothing was sent. Open one in the "
-        "loop that calls it, or use distinv.sync.InventoryClient, which may be called from "
-        "anywhere."
+        "This InventoryClient was opened in another event loop, so nothing was sent. Open a "
+        "client in the current loop, or use distinv.sync.InventoryClient, which can be called "
+        "from anywhere."
     )

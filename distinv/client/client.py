@@ -213,7 +213,8 @@ class InventoryClient(AsyncInventory):
             return
         if self._detached is None:
             raise ConfigError(
-                "aclose() requires a client from open(); exit the `async with` block instead"
+                "aclose() can only close a client that was opened with open(); exit the `async "
+                "with` block instead"
             )
         if not self._backend.is_in_own_loop():
             raise wrong_event_loop()

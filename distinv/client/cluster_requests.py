@@ -101,7 +101,9 @@ class Poll:
 
     deadline: int
     build_request: Callable[[NodeId, int], PollRequest | None]
-    """Function that builds the request for a server and request number, or None to skip it."""
+    """Function that builds a request from a server id and a request number. It returns None to skip
+    that server.
+    """
     polls: Polls
     id: int = 0
     sent: dict[NodeId, None] = field(factory=dict)

@@ -218,8 +218,8 @@ class ClientDriver:
         self._alarm.set(max(0, self._due - now) / SECOND)
 
     def _note(self, notice: Notice) -> None:
-        """Log a notice the first time only, because it is repeated for as long as its cause
-        persists.
+        """Log a warning unless it has already been logged. The same warning recurs until its cause
+        is fixed.
         """
         if notice in self.warnings:
             return

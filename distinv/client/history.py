@@ -1,11 +1,12 @@
-"""A check that keeps a client within one cluster history.
+"""A check that stops a client from using a server whose history differs from what the client has
+seen.
 
-Invariant: a client sends commands and linearizable reads only to a server process that has proved
-that its history includes everything the client has seen. After a restore, or when a copy of the
-cluster exists, no session, seq or reservation id that the client remembers can therefore refer to
-something else.
+Invariant: before a client sends commands or linearizable reads to a server process, that process
+must prove that its history includes everything the client has seen. Without this check, a session,
+seq or reservation id could refer to something else after the cluster is restored or copied.
 
-A server that cannot decide, because it lags and has no leader, still receives local reads.
+A server that lags and has no leader cannot complete the check. Such a server still receives local
+reads.
 """
 
 from __future__ import annotations
@@ -44,7 +45,9 @@ class HistoryCheck:
         self._asked_at = 0
         self._retry_at: int | None = None
         self.undecided = ""
-        """The current server's reason why it cannot check the client's history yet, or empty."""
+        """Reason why the current server cannot complete the history check yet, or an empty
+        string.
+        """
 
     @property
     def has_data(self) -> bool:
@@ -62,7 +65,8 @@ class HistoryCheck:
     def saw(self, server: NodeId, mark: bytes, *, checked: bool) -> None:
         """Record the history position (`mark`) that a response reports.
 
-        `checked` is true if the request could only be sent after a history check.
+        `checked` is true if the server had to pass the history check before it received the
+        request.
         """
         if mark > self._mark:
             process = self._process(server)
@@ -81,7 +85,10 @@ class HistoryCheck:
         return allowed
 
     def begin(self, server: NodeId, now: int) -> bool:
-        """Return whether it is time to connect to the server or, if connected, to send `query`."""
+        """Return whether it is time to start a history check.
+
+        If so, the caller sends `query` to the server, or connects first if necessary.
+        """
         process = self._process(server)
         if self._asked == process or (self._retry_at is not None and now < self._retry_at):
             return False
@@ -92,9 +99,7 @@ class HistoryCheck:
         return HistoryQuery(self._mark, self._holder[0], session, nonce, answered)
 
     def on_answer(self, server: NodeId, answer: HistoryAnswer) -> None:
-        """Record that the current server's history includes the position that the client asked
-        about.
-        """
+        """Record that the current server has passed the history check."""
         if answer.mark == self._mark:
             self._holder = self._process(server)
         self._timeouts = 0
@@ -105,8 +110,8 @@ class HistoryCheck:
         self.undecided = reason
 
     def resume(self) -> None:
-        """Allow an immediate retry, because the server has a new leader and may be able to complete
-        the check.
+        """Allow the history check to be retried immediately, because the server has a new
+        leader.
         """
         self._retry_at = None
 

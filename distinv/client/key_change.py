@@ -22,8 +22,9 @@ from distinv.wire.keyring import make_box
 from distinv.wire.messages import KeyAnswer, KeyRequest
 
 _UNREACHABLE_ADVICE = (
-    "start it, or remove it and wait 30 seconds. If it is running, it may have a different key. "
-    "In that case, run `distinv key add` with --key set to that server's key"
+    "start the server, or remove it and wait 30 seconds. If the server is already running, it "
+    "may have a different key. In that case, run `distinv key add` and pass that server's key "
+    "with --key"
 )
 
 _STATUS_ATTEMPTS = 3
@@ -43,9 +44,10 @@ class KeyChange:
         *,
         has_key: bool,
     ) -> None:
-        """`poll` polls every reachable server, and raises Unavailable on timeout.
+        """Prepare a key rotation.
 
-        `has_key` is true if this client has a key.
+        The function `poll` sends a request to every reachable server, and raises Unavailable on
+        timeout. `has_key` is true if this client has a key.
         """
         self._has_key = has_key
         self._get_status = get_status
@@ -73,7 +75,11 @@ class KeyChange:
     async def drop(
         self, key: str, own: str, record: Callable[[], Awaitable[object]], *, confirmed: bool
     ) -> None:
-        """Drop a key. `own` is this client's key, and `record` writes the removal to the log."""
+        """Remove a key from all servers.
+
+        `own` is the fingerprint of this client's key. The function `record` writes the removal to
+        the log.
+        """
         check_drop(await self._whole_cluster(), key, own, confirmed=confirmed)
         try:
             await record()
@@ -104,10 +110,11 @@ class KeyChange:
     async def _send_to_all(
         self, what: Callable[[int], tuple[str, bytes] | None]
     ) -> dict[int, KeyAnswer]:
-        """Send one step to every reachable server, until all of them have answered.
+        """Send one step of a key rotation to every reachable server, and repeat until all have
+        answered.
 
-        Raises Unavailable if a server does not answer, in which case the others have applied the
-        step. Raises InvalidRequest if a server rejects the step.
+        Raises Unavailable if a server does not answer. In that case, the other servers have applied
+        the step. Raises InvalidRequest if a server rejects the step.
         """
         answers: dict[int, KeyAnswer] = {}
         while True:
@@ -138,10 +145,10 @@ class KeyChange:
 
 
 def check_done(status: ClusterStatus, step: str, key: str, applied_by: Container[int] = ()) -> None:
-    """Check that every server has applied a step.
+    """Check that every server has applied a step of a key rotation.
 
-    Raises Unavailable if a server missed the step. Raises InvalidRequest if a server in
-    `applied_by` applied it, but a concurrent rotation has since undone it.
+    Raises Unavailable if a server missed the step. Raises InvalidRequest if a concurrent rotation
+    has undone the step on one of the servers in `applied_by`.
     """
     found = _find(status, key)
     having = frozenset[int]() if found is None else found.having
@@ -170,7 +177,8 @@ def check_releases(status: ClusterStatus, *, has_key: bool) -> None:
     earlier = [each.name for each in there if has_key and each.node not in able]
     if earlier:
         raise InvalidRequest(
-            f"{', '.join(earlier)}: this release supports only one key; upgrade it first"
+            f"{', '.join(earlier)}: the installed release supports only one key; upgrade distinv "
+            "there first"
         )
 
 
@@ -179,8 +187,9 @@ def check_add(status: ClusterStatus, key: str, *, confirmed: bool) -> None:
     if len(status.keys) > 1 and _find(status, key) is None and not confirmed:
         having = " and ".join([each.fingerprint for each in status.keys])
         raise InvalidRequest(
-            f"another key change is not finished: the servers have {having}. Finish it with "
-            "`distinv key use` and `drop`, or confirm that you want an additional key (--yes)"
+            f"another key change is not finished: the servers have {having}. Finish that change "
+            "with `distinv key use` and `distinv key drop`, or pass --yes to add one more key "
+            "anyway"
         )
 
 
@@ -190,8 +199,8 @@ def check_no_concurrent_add(before: ClusterStatus, after: ClusterStatus, key: st
     others = [each.fingerprint for each in after.keys if each.fingerprint not in known]
     if others:
         raise InvalidRequest(
-            f"the key {' and '.join(others)} was added at the same time as your key {key}; agree "
-            "on one, and remove the other with `distinv key drop`"
+            f"the key {' and '.join(others)} was added at the same time as your key {key}; "
+            "decide which key to keep, and remove the other with `distinv key drop`"
         )
 
 
@@ -224,13 +233,14 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
         raise InvalidRequest(f"no server has the key {key}; their keys are: {having}")
     if len(status.keys) == 1:
         raise InvalidRequest(
-            f"{key} is the only key; run `distinv key add` and `use` with a new key first"
+            f"{key} is the only key; first run `distinv key add` and `distinv key use` with a "
+            "new key"
         )
     if own == key:
         raise InvalidRequest(f"this client is using the key {key}; pass the new key with --key")
     if unreachable := _unreachable(status):
         raise InvalidRequest(
-            f"{', '.join(unreachable)} cannot be reached, and may have only the key {key}: "
+            f"{', '.join(unreachable)} cannot be reached, and may have no key other than {key}: "
             f"{_UNREACHABLE_ADVICE}"
         )
     others = {node for each in status.keys if each is not found for node in each.having}
@@ -248,7 +258,7 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
     if found.clients and not confirmed:
         raise InvalidRequest(
             f"clients still use the key {key}: {found.clients_text}. Give them the new key or "
-            "credentials made with it, or confirm that they may lose access (--yes)"
+            "new credentials, or pass --yes to accept that they may lose access"
         )
 
 

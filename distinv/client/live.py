@@ -1,8 +1,8 @@
 """`LiveStock`, an in-memory copy of all items and levels that updates itself.
 
-When the stock is reloaded, a new copy is built alongside the one in use. It replaces the old copy
-only after the history has been applied up to its most recently read page, so readers always see a
-consistent state.
+When the stock is reloaded, a new copy is built while readers keep using the old copy. The new copy
+is read page by page, and then brought up to date from the history. Only then does it replace the
+old copy, so readers always see a consistent state.
 """
 
 from __future__ import annotations
@@ -138,7 +138,8 @@ class LiveStock(LiveReads):
         self._backend = backend_of(client)
         if self._backend.is_partitioned:
             raise ConfigError(
-                "a LiveStock copies a single cluster; create one for each client in .partitions"
+                "a LiveStock works with only one cluster; create a separate LiveStock for each "
+                "client in .partitions"
             )
         self._client = client
         self._copy: StockCopy | None = None
@@ -175,7 +176,9 @@ class LiveStock(LiveReads):
 
     @property
     def is_current(self) -> bool:
-        """Whether a server with a leader has confirmed the copy within the last three seconds."""
+        """Whether the data is up to date, as confirmed within the last three seconds by a server
+        that has a leader.
+        """
         return self._current
 
     @property

@@ -70,7 +70,11 @@ class LoopThread:
         *,
         on_end: Callable[[], object],
     ) -> None:
-        """`on_end` is called when the loop ends or fails to start, before callers are notified."""
+        """Prepare the thread without starting it.
+
+        `on_end` is called when the event loop ends or fails to start. Waiting callers are notified
+        afterward.
+        """
         self._on_end = on_end
         self._failure: BaseException | None = None
         """Error that every call raises once the loop has ended."""
@@ -84,7 +88,11 @@ class LoopThread:
         self._ident: int | None = None
 
     def start(self) -> None:
-        """Start the thread. Calls then wait until the resource is entered, or raise its error."""
+        """Start the thread.
+
+        Calls wait until the thread has entered the context manager. If entering fails, they raise
+        the resulting error.
+        """
         try:
             self._thread = start_native_thread(self._run, "distinv client")
         except RuntimeError as error:  # The system cannot create another thread.

@@ -1,8 +1,9 @@
 """Server selection on a shared log, where every server accepts commands.
 
-The client pings all servers periodically. Among those with about the lowest latency, it picks the
-one to which it has assigned the highest random rank (rendezvous hashing). Clients therefore spread
-evenly, and adding or removing a server moves only that server's share of them.
+The client gives each server a random rank, and pings all servers periodically. From the servers
+with roughly the lowest latency, it picks the one with the highest rank (rendezvous hashing).
+Clients therefore spread evenly across the servers. When a server is added or removed, only the
+clients that use that server move.
 """
 
 from __future__ import annotations
@@ -36,8 +37,8 @@ class Nearest:
     def begin(self, now: int, avoid: NodeId | None = None) -> None:
         """Start a round of pings.
 
-        `avoid` is a server that the client has just left. It is excluded, because it may be
-        answering pings but nothing else.
+        `avoid` is a server that the client has just stopped using. That server is excluded, because
+        it may answer pings while ignoring requests.
         """
         if avoid is not None:
             self._avoid, self._avoid_until = avoid, now + self._timing.client_deadline_us

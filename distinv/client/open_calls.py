@@ -20,13 +20,13 @@ class Completion(NamedTuple):
     error: DistinvError | None
     session: int = 0
     number: int = 0
-    """For an answered command, its number within the session."""
+    """Number of the command within its session, if the command was answered."""
     replies: tuple[Any, ...] = ()
     """For a poll of all servers, their replies."""
 
 
 class OpenCall(Protocol):
-    """A pending call. Its `expire` method must end it, and is called at its deadline."""
+    """A pending call. At the deadline, `expire` is called and must end the call."""
 
     id: int
     """Id of the call, or 0 until it is registered."""

@@ -58,19 +58,23 @@ class PendingRead:
     reads: Reads
     id: int = 0
     admin: tuple[str, int, bool, str] | None = None
-    """For an admin request, its (action, server, confirmed, name). None for a read."""
+    """The tuple (action, server, confirmed, name) for an admin request, or None for a read."""
     patience_us: int = 0
     """Time for which the server may hold the response while there are no changes."""
     begun: bool = False
     """Whether a leader may have started to process the request.
 
-    This is the case if the response to an attempt was lost, or told the client to retry.
+    This is true if a response was lost, or if a server told the client to retry.
     """
     unsettled: bool = False
-    """Like `begun`, but not set by responses that only report a missing leader."""
+    """Whether the request may have taken effect. Unlike `begun`, this ignores responses that only
+    say that there is no leader.
+    """
     sent_at: int = 0
     timeouts: int = 0
-    """Number of timeouts on live servers since the last response."""
+    """Number of times since the last response that this request timed out although the server was
+    alive.
+    """
     reason: str = ""
     """Reason why the last attempt failed."""
 
@@ -134,7 +138,9 @@ class Reads:
         """Queue for requests that need a leader: linearizable reads and admin requests."""
         self._queues = (self._local, self._strict)
         self._timeout_at = 0
-        """Lower bound on the time of the next timeout. It is recomputed when it is reached."""
+        """Earliest time at which a request can time out. The value is recomputed once that time is
+        reached.
+        """
 
     def submit(
         self,
@@ -221,7 +227,9 @@ class Reads:
         )
 
     def answer(self, message: Answer) -> None:
-        """Complete a request with a response from any server, even to an earlier attempt."""
+        """Complete a request with its response. The response may come from any server, and may
+        belong to an earlier attempt.
+        """
         read = self.open.get(message.number)
         if read is not None:
             self._drop(read).backoff.failures = 0
@@ -269,9 +277,9 @@ class Reads:
             read.sent_at = now
 
     def check_timeout(self, now: int) -> bool:
-        """Return whether a response is overdue, so that another server should be tried.
+        """Return whether a response is overdue. If so, the client should try another server.
 
-        The timeout doubles for each overdue request, but not for the other requests.
+        Each overdue request has its timeout doubled. Other requests keep their timeouts.
         """
         if not self.in_flight or now < self._timeout_at:
             return False
@@ -292,7 +300,8 @@ class Reads:
     def deadline(self, *, paused: bool = True) -> int | None:
         """Return the time of the next timeout.
 
-        With `paused`, return the time at which a paused queue resumes, if that is earlier.
+        If `paused` is true and a paused queue resumes before that timeout, return the time at which
+        it resumes.
         """
         first = self._timeout_at if self.in_flight else None
         for queue in self._queues if paused else ():

@@ -19,7 +19,9 @@ class Backoff:
 
     def __init__(self, random: Random, floor_us: int, ceiling_us: int) -> None:
         self.failures = 0
-        """Number of attempts since the last success. The owner resets it to 0."""
+        """Number of attempts since the last success. The caller must reset it to 0 after a
+        success.
+        """
         self._random = random
         self._floor_us = floor_us
         self._ceiling_us = ceiling_us
@@ -29,7 +31,10 @@ class Backoff:
         return self._random.randrange(self._span_us() + 1)
 
     def interval_us(self) -> int:
-        """Like `pause_us`, but at least half the limit, to avoid retries in quick succession."""
+        """Return a random delay between half the current limit and the full limit.
+
+        Unlike `pause_us`, this avoids retries in quick succession.
+        """
         span = self._span_us()
         return span // 2 + self._random.randrange(span // 2 + 1)
 
@@ -51,8 +56,8 @@ class SilenceDetector:
 
     def __init__(self, timing: Timing) -> None:
         self.pending_since: int | None = None
-        """Time when the client began to wait for a response, or None. Other traffic does not reset
-        it.
+        """Time when the client began to wait for a response, or None. Unrelated messages do not
+        reset this time.
         """
         self.timeout_us = timing.client_silence_us
         """Time for which the current server may be silent."""
@@ -63,11 +68,11 @@ class SilenceDetector:
         self._doublings = 0
 
     def was_busy(self) -> None:
-        """Double the timeouts, because a server that was abandoned as silent is alive."""
+        """Double the timeouts, because a server that seemed to be down was only busy."""
         self._double(min(self._doublings + 1, DOUBLINGS_MAX))
 
     def answered(self) -> None:
-        """Record that no response is pending, and move the timeouts one step back toward normal."""
+        """Record that no response is pending. If the timeouts were increased, halve them."""
         self.pending_since = None
         if self._doublings:
             self._double(self._doublings - 1)
@@ -116,7 +121,9 @@ class SilenceDetector:
         return True
 
     def _ping_at(self, since: int) -> int:
-        """Return the time of the next ping, which is sooner if the last one was unanswered."""
+        """Return the time of the next ping. The interval is halved if the last ping was not
+        answered.
+        """
         if self._pinged_at > since:
             return self._pinged_at + self._interval_us // 2
         return since + self._interval_us
@@ -135,14 +142,17 @@ class LeaderProbe:
 
     def __init__(self, ping_us: int, named_us: int) -> None:
         self.waits_until: int | None = None
-        """Deadline for the leader's reply, after which the client stays with its current server."""
+        """Deadline for the leader's reply. If no reply arrives by then, the client keeps using its
+        current server.
+        """
         self.ping_at: int | None = None
         """Time at which to ping the leader again. It is set when the current server rejects a
         request that needs the leader.
         """
         self.is_untried = False
-        """Whether no request has been sent to the leader since it was reported. If so, it cannot
-        have rejected any.
+        """Whether the client has yet to send a request to the newly reported leader.
+
+        If so, any rejections must have come from an earlier leader.
         """
         self.first_ping_at: int | None = None
         """Time at which to send the first ping. If several leaders are reported by then, only the
@@ -150,18 +160,21 @@ class LeaderProbe:
         """
         self._next_ping_after = 0
         self.resend = False
-        """Whether to resend pending requests to the current server if the leader is silent."""
+        """Whether to resend pending requests to the current server if the leader does not
+        answer.
+        """
         self._ping_us = ping_us
         self._named_us = named_us
         self._hint_at = 0
         """Earliest time at which another unverified leader hint is treated as new."""
 
     def on_hint(self, now: int, *, certain: bool) -> bool:
-        """Record that a different leader was reported, and return whether to treat this as new.
+        """Record that a server reported a different leader, and return whether to act on the
+        report.
 
-        A hint without a ballot (not `certain`) may be stale, so such hints are rate-limited.
-        Otherwise, two servers that name each other would bounce requests back and forth at network
-        speed.
+        If the report has no ballot, `certain` is false. Such reports may be stale, so they are
+        rate-limited. Otherwise, two servers that each name the other as leader would bounce
+        requests back and forth at network speed.
         """
         if not certain:
             if now < self._hint_at:
@@ -171,10 +184,10 @@ class LeaderProbe:
         return True
 
     def schedule_ping(self, now: int) -> None:
-        """Schedule a ping to the reported leader for the end of this turn.
+        """Schedule a ping to the reported leader. The ping is sent at the end of this turn.
 
-        Pings are rate-limited, so a server that keeps reporting third-party addresses cannot use
-        this client to flood them.
+        Pings are rate-limited, so that a faulty server cannot make this client flood other hosts by
+        reporting them as leaders.
         """
         if self.first_ping_at is None:
             self.first_ping_at = max(now, self._next_ping_after)

@@ -45,9 +45,9 @@ class Requests(Protocol):
         ...
 
     def forget_cluster(self) -> None:
-        """Discard all state about the cluster, because the client is switching to another one.
+        """Discard all state about the cluster, because the client is switching to another cluster.
 
-        This happens only if the client is not `bound`.
+        A client switches only if it has no session and has seen no data (see `bound`).
         """
         ...
 
@@ -56,7 +56,9 @@ class Requests(Protocol):
         ...
 
     def silent(self, now: int) -> None:
-        """Like `rewind`, but count a failed attempt, because the current server did not answer."""
+        """Resend all requests, because the current server did not answer. Unlike `rewind`, this
+        counts as a failed attempt.
+        """
         ...
 
     def resume(self) -> None:
@@ -100,7 +102,9 @@ class Router:
         self._lost_at = 0
         """Time when the current server was lost. Only servers seen since then count as alive."""
         self._settle_at: int | None = None
-        """Time at which to stop waiting for the leader and pick the best responding server."""
+        """Time at which the client stops waiting for the leader, and picks the best server that has
+        answered.
+        """
         self._leader_probe = LeaderProbe(timing.client_ping_us, timing.client_named_us)
         self._search_backoff = Backoff(random, timing.client_ping_us, timing.beacon_us)
         self._search_at = 0
@@ -162,9 +166,10 @@ class Router:
         )
 
     def cut_off(self, now: int) -> bool:
-        """Return whether the current server must forward requests to an unreachable leader.
+        """Return whether the leader is up, but this client cannot reach it.
 
-        If the leader were down, the other servers would have noticed by now.
+        In that case, the current server must forward requests to the leader. The leader is assumed
+        to be up if the current server has not reported losing it within the timeout.
         """
         return (
             self._unreachable is not None
@@ -202,18 +207,21 @@ class Router:
             self.on_alive(server, now)
 
     def _has_moved(self, server: Server, now: int) -> bool:
-        """Return whether a server's beacons come from a new address while its link is silent."""
+        """Return whether a server seems to have moved: its old address is silent, and its beacons
+        come from a new address.
+        """
         if self.current is not None or now - self._lost_at < self._timing.client_ping_us:
             return False
         at = self._endpoint.address_of(server.node)
         return at != server.source_address and not server.seen_since(self._lost_at)
 
     def _admit_cluster(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
-        """Return whether a beacon's sender belongs to this client's cluster, joining it if allowed.
+        """Return whether a beacon comes from this client's cluster. The client may adopt the
+        sender's cluster first.
 
-        A client stays with the first cluster of the right name that it finds, because its session
-        and the data that it has seen are invalid in any other. A client that has neither may
-        abandon a cluster whose servers are all gone.
+        A client stays with the first cluster that it finds under the configured name, because its
+        session and data would be invalid in any other cluster. A client with no session and no data
+        may switch clusters if all its servers are gone.
         """
         endpoint = self._endpoint
         if beacon.cluster_id and endpoint.cluster_id == 0:
@@ -262,7 +270,7 @@ class Router:
         self._requests.forget_cluster()
 
     def on_other_history(self, server: Server, now: int) -> None:
-        """Leave and avoid a server whose history lacks changes that this client has seen."""
+        """Stop using a server, because it lacks changes that this client has seen."""
         self._problems.other_history = server.address
         if len(self._forked) >= self._limits.servers_max:
             del self._forked[next(iter(self._forked))]
@@ -328,18 +336,18 @@ class Router:
     def _has_better_list(self, server: Server, message: Servers) -> bool:
         """Return whether the sender's server list should replace the client's list.
 
-        A follower that has lost contact with the leader, but has not noticed yet, has an outdated
-        list with the same ballot.
+        The ballot alone does not decide this. A follower may have lost contact with the leader
+        without noticing, and then has an outdated list with the current ballot.
         """
         served = self.current is not None and not self.leaderless
         heads = server.node in (self.current, None if self._nearest else message.leader)
         return heads or not served or message.ballot > self.table.ballot
 
     def _on_leaderless_list(self, server: Server, message: Servers, now: int) -> None:
-        """Handle a server list whose sender has lost its leader. This applies whatever the list's
-        ballot is.
+        """Handle a server list from a server that has lost its leader.
 
-        Other servers may have a new leader, and a more accurate list.
+        The loss is recorded even if the list has an old ballot. Other servers may have a new leader
+        and a more accurate list.
         """
         server.follows = 0
         if server.node != self.current:
@@ -414,7 +422,9 @@ class Router:
             self._settle_at = now + self._timing.client_ping_us
 
     def _attach(self, server: Server, now: int, *, resume: bool = True) -> None:
-        """Make a server the current one. With `resume`, resend requests without further backoff."""
+        """Switch to `server`. If `resume` is true, resend requests without waiting for the
+        backoff.
+        """
         if self.current is not None and self.current != server.node:
             self._endpoint.reset(self.current, now)
         self.current = server.node
@@ -486,10 +496,10 @@ class Router:
         return True
 
     def move_to_leader(self, now: int, *, is_new: bool = False, resend: bool = False) -> None:
-        """Ping the leader, and make it the current server when it answers.
+        """Ping the leader, and switch to the leader when it answers.
 
-        With `is_new`, restart any wait that is in progress. With `resend`, pending requests are
-        resent to the current server if the leader does not answer.
+        If `is_new` is true, restart the wait for an answer. If `resend` is true and the leader does
+        not answer, resend pending requests to the current server.
         """
         leader = self.table.leader
         waits = self._leader_probe.waits_until is not None
@@ -531,9 +541,7 @@ class Router:
     # --- Searching for servers ----------------------------------------------------------------
 
     def wake(self, now: int) -> None:
-        """Search for servers immediately because a call was submitted, unless a search has just
-        been made.
-        """
+        """Search for servers now, because a call was submitted. Searches are rate-limited."""
         if self._unreachable is not None and self._leader_probe.ping_at is None:
             self._leader_probe.ping_at = now  # The leader may be reachable by now.
         if self.current is None and self._searched_at is not None:
@@ -594,8 +602,8 @@ class Router:
     def update(self, now: int, *, awaiting_reply: bool, has_calls: bool) -> None:
         """Update the timers at the end of a turn.
 
-        `awaiting_reply` means that a response from the current server is pending, and `has_calls`
-        that any call is pending.
+        `awaiting_reply` is true if a response from the current server is pending. `has_calls` is
+        true if any call is pending.
         """
         if self._leader_probe.first_ping_at is not None and self._leader_probe.take_due_ping(now):
             leader = self.table.leader
@@ -676,8 +684,9 @@ class Router:
         return max(since, self._calls_since, self._lost_at) + self._timing.client_denied_us
 
     def deadline(self) -> int:
-        """Return the time at which to call `on_deadline`. There always is one, because another
-        search is always scheduled.
+        """Return the time at which to call `on_deadline`.
+
+        The result is never None, because a search for servers is always scheduled.
         """
         first = self._search_at
         for time in (

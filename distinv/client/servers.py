@@ -22,7 +22,7 @@ class Server:
     """Source address of the server's own datagrams. It is preferred to a reported address."""
     reported_address: Address | None = None
     seek_after: int = 0
-    """Earliest time of the next discovery request to `reported_address`."""
+    """Earliest time at which another discovery request may be sent to `reported_address`."""
     heard_at: int | None = None
     """Time of the last fresh message from the server."""
     follows: int | None = None
@@ -78,7 +78,7 @@ class ServerTable:
         return [server for server in self._servers.values() if server.address == address]
 
     def add_seen(self, node: NodeId, address: Address, name: str, now: int) -> Server:
-        """Record that a server's own datagram arrived from `address`."""
+        """Record the address from which a server has sent a datagram."""
         server = self._enter(node)
         server.source_address = address
         server.name = name or server.name
@@ -105,7 +105,9 @@ class ServerTable:
     def replace(
         self, infos: tuple[ServerInfo, ...], keep: tuple[NodeId | None, ...], now: int
     ) -> None:
-        """Apply the cluster's server list, forgetting servers that are not in it or in `keep`."""
+        """Replace the known servers with the list that the cluster sent. Servers in `keep` are
+        never removed.
+        """
         named = {info.node for info in infos}
         gone = [node for node in self._servers if node not in named and node not in keep]
         for node in gone if named else ():

@@ -74,11 +74,14 @@ class ClientSession:
         targets: Callable[[], Sequence[Address]],
         nonces: Random | None = None,
     ) -> None:
-        """`name` is the ledger's actor, and `targets` returns the addresses to search for servers.
+        """Create the state machine.
 
-        `nonces` generates the nonce that identifies a new session, and defaults to `random`. Two
-        clients with the same nonce would share a session and its command numbers, so `nonces` must
-        not be seeded outside a simulation.
+        `name` is recorded as the actor in the ledger. The function `targets` returns the addresses
+        at which to look for servers.
+
+        `nonces` generates the nonce that identifies a new session, and defaults to `random`. Do not
+        seed `nonces` outside a simulation, because two clients with the same nonce would share a
+        session and its command numbers.
         """
         self._endpoint = endpoint
         self._timing = timing
@@ -127,9 +130,9 @@ class ClientSession:
         self.notices: list[Notice] = []
         """Buffer for `take_notices`."""
         self._expected_at: int | None = None
-        """Last value that `deadline` returned.
+        """Time that `deadline` last returned.
 
-        If the session next runs much later than this, the process was paused.
+        If the session is called much later than this time, the process must have been paused.
         """
         self._handlers: dict[type, Callable[[Server, Any, int], None]] = {
             Reply: self._on_reply,
@@ -168,10 +171,11 @@ class ClientSession:
         min_seq: int = 0,
         patience_us: int = 0,
     ) -> int:
-        """Submit a read, which is unordered. The completion's value is the encoded result.
+        """Submit a read. The value of its completion is the encoded result.
 
-        A read that is not linearizable is answered from one server's state, once that has reached
-        `min_seq`. The server waits up to `patience_us` for new changes. Raises Overloaded.
+        Reads may complete in any order. For a local read, one server answers from its own state as
+        soon as it has reached `min_seq`. The server waits up to `patience_us` for new changes.
+        Raises Overloaded.
         """
         self._router.wake(now)
         return self._reads.submit(query, linearizable, min_seq, deadline, patience_us=patience_us)
@@ -229,9 +233,9 @@ class ClientSession:
         return self._stream.knows(session, number)
 
     def outcome_of(self, session: int, number: int, deadline: int) -> int:
-        """Start a call that completes with the outcome of a command that this client `knows`.
+        """Start a call that waits for the outcome of one of this client's commands.
 
-        Raises Overloaded.
+        `knows` must be true for the command. Raises Overloaded.
         """
         self._check_room()
         return self._stream.outcome_of(session, number, deadline)
@@ -437,7 +441,7 @@ class ClientSession:
             self._router.leave(now, silent=False)
 
     def _pump(self, now: int) -> None:
-        """Hand the link every request that can be sent to the current server now."""
+        """Send the current server every request that is ready."""
         server_id = self._router.current
         if server_id is None or not self._router.ready:
             return
@@ -492,9 +496,9 @@ class ClientSession:
         return sent
 
     def _pump_session_closes(self, server_id: NodeId, now: int, cut_off: bool) -> bool:
-        """Send requests to close sessions, and move to the leader.
+        """Send pending requests to close sessions, and switch to the leader.
 
-        Only the leader can close a session, and other servers ignore the request without replying.
+        Only the leader can close a session. Other servers ignore the request without replying.
         """
         requests = self._closer.due_requests(now, pass_on=cut_off)
         if not requests:

@@ -34,13 +34,14 @@ class KnownServer:
     name: str
     address: Address | None
     role: str
-    """One of leader, follower, learner, candidate, blank and unreachable, or empty if unknown. On a
-    shared log, relay or waiting.
+    """The server's role: leader, follower, learner, candidate, blank or unreachable. On a shared
+    log, the role is relay or waiting. Empty if the role is unknown.
     """
     votes: bool | None
     lag: int | None
-    """Number of committed entries that the server is not known to have. It is updated with the
-    server list, and every 5 seconds.
+    """Number of committed entries that the server may be missing.
+
+    The value is updated every 5 seconds, and whenever the server list changes.
     """
     no_quorum_us: int
     """Time for which the server has had no leader. It is 0 if it has one, or if this is unknown."""
@@ -61,8 +62,8 @@ class ServerStatus:
     name: str
     address: Address | None
     role: str
-    """One of leader, follower, learner, candidate, blank and unreachable. On a shared log, relay or
-    waiting.
+    """The server's role: leader, follower, learner, candidate, blank or unreachable. On a shared
+    log, the role is relay or waiting.
     """
     votes: bool
     """Whether the server is in the latest known voter set."""
@@ -97,10 +98,10 @@ class KeyStatus:
     sealed_by: tuple[str, ...]
     """Names of the servers that encrypt with the key."""
     clients: tuple[str, ...]
-    """Clients that last used the key or a credential made with it.
+    """Clients that most recently connected with this key, or with a credential created from it.
 
-    Credential holders are listed by name, and holders of the key by host. Inactive clients are
-    listed with the time since they were last seen, and so are former servers.
+    A client with a credential is listed by name, and a client with the key is listed by host. For
+    inactive clients and former servers, the entry also says when they were last seen.
     """
     having: frozenset[int] = frozenset()
     """Ids of the servers that accept the key."""
@@ -128,15 +129,17 @@ class ClusterStatus:
     """Highest seq on any server."""
     digest: str
     state_digest: str
-    """State digest of the most up-to-date server, which also provides `digest`."""
+    """Digest of the entire state on the most up-to-date server. `digest` comes from the same
+    server.
+    """
     sessions: int
     servers: tuple[ServerStatus, ...]
     """All servers, sorted by name."""
     time_ahead_us: int | None = None
-    """Offset of the log time, which governs reservation expiry, from the leader's clock.
+    """How far the log time is ahead of the leader's clock, or None if no leader reports it.
 
-    It is positive if the log time is ahead, and a few seconds are normal. None if no leader reports
-    it.
+    Reservations expire according to the log time. An offset of a few seconds is normal. A negative
+    value means that the log time is behind.
     """
     other_limits: tuple[str, ...] = ()
     """One message for each server whose shared limits differ from the cluster's."""
@@ -159,9 +162,11 @@ class ClusterStatus:
 def cluster_status(
     replies: Sequence[StatusReply], addresses: Mapping[int, Address | None]
 ) -> ClusterStatus:
-    """Combine one or more replies into a status, including listed servers that did not reply.
+    """Build the cluster status from one or more replies.
 
-    `addresses` holds the addresses that the client knows, which are preferred to reported ones.
+    The status also includes servers that appear in a server list but did not reply. `addresses`
+    contains the addresses that the client knows. These take precedence over the addresses in the
+    replies.
     """
     newest = max(replies, key=lambda reply: (reply.ballot, reply.role in SERVING, reply.commit))
     furthest = max(replies, key=lambda reply: reply.applied)
@@ -234,9 +239,9 @@ def keys_in_use(replies: Sequence[StatusReply]) -> tuple[KeyStatus, ...]:
 def _key_users(replies: Sequence[StatusReply]) -> list[tuple[bytes, KeyUser]]:
     """Return a (fingerprint, user) pair for each key that a client has used recently.
 
-    For a client that has used no key recently, return the last key that it used. Servers may have
-    seen a client at different times, and several clients may share a name or a host. A server
-    counts as a user only if it has been gone for so long that no server list includes it.
+    If a client has not been active recently, return the last key that it used. Servers may have
+    seen a client at different times, and several clients may share a name or a host. A server is
+    included only if it no longer appears in any server list.
     """
     listed = {info.node for reply in replies for info in reply.servers}
     listed |= {reply.node for reply in replies}
@@ -276,7 +281,8 @@ def _describe_forks(reply: StatusReply) -> str:
     )
     return (
         f"another cluster is also named {reply.cluster_name!r}: {reply.name} and {others} have "
-        "one cluster id but different histories. One side uses a copy of the shared log"
+        "the same cluster id but different histories. One of the clusters uses a copy of the "
+        "other's shared log"
     )
 
 

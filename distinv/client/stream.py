@@ -62,8 +62,10 @@ class PendingCommand:
     """Number within the session, or 0 until the command is first sent."""
     attempts: int = 0
     unresolved_attempts: int = 0
-    """Bit mask of unresolved attempts. Bit n is set from when attempt n is sent until it is
-    answered "not appended".
+    """Bit mask of the attempts that may have been applied.
+
+    Bit n is set when attempt n is sent, and cleared when a server replies that the attempt was not
+    appended.
     """
     timeouts: int = 0
     """Number of attempts that timed out."""
@@ -76,7 +78,10 @@ class PendingCommand:
 
 
 class CommandStream:
-    """One client's command stream. Send what `next_open` and `requests` return, in order."""
+    """The stream of commands from one client.
+
+    The caller must send the messages from `next_open` and `requests` in order.
+    """
 
     def __init__(
         self,
@@ -110,12 +115,16 @@ class CommandStream:
         self._lowest = 1
         self._next = 1
         self._cursor = 1
-        """Next number to send. Lower numbers are in flight to the current server."""
+        """Number of the next command to send. Commands with lower numbers have been sent to the
+        current server.
+        """
         self._bytes_held = 0
         self._bytes_in_flight = 0
         self._draining = False
         self._again: list[PendingCommand] = []
-        """Unapplied commands from the draining session, to resend in the next session."""
+        """Commands that were not applied before the session expired. They are resent in the next
+        session.
+        """
         self._nonce = self._new_nonce()
         self._open_attempts = 0
         self._open_in_flight = False
@@ -150,7 +159,7 @@ class CommandStream:
     def detach(self, command: PendingCommand) -> DistinvError:
         """Drop a cancelled call, and return the error that describes its outcome.
 
-        If the command has been sent, its number stays in use.
+        If the command has already been sent, its command number is not reused.
         """
         self._calls.abandon(command.id)
         end = self._unanswered(command)
@@ -174,7 +183,9 @@ class CommandStream:
         return undecided or (session, number) in self._unclaimed.results
 
     def outcome_of(self, session: int, number: int, deadline: int) -> int:
-        """Start a call that completes with the outcome of a command that this client `knows`."""
+        """Start a call that waits for the outcome of one of this client's commands. `knows` must be
+        true for the command.
+        """
         return self._unclaimed.wait_for(session, number, deadline)
 
     # --- Sending ------------------------------------------------------------------------------
@@ -186,7 +197,9 @@ class CommandStream:
 
     @property
     def progress(self) -> tuple[int, int, int]:
-        """The session id, its nonce, and the number up to which all commands are decided."""
+        """The tuple (session id, nonce, number). All commands up to that number have a final
+        outcome.
+        """
         return self.session, self._nonce, 0 if self._draining else self._lowest - 1
 
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
@@ -199,9 +212,9 @@ class CommandStream:
         return OpenSession(self._nonce, self._name, self._open_attempts, pass_on)
 
     def requests(self, now: int, *, pass_on: bool = False) -> Iterator[Request]:
-        """Yield the attempts that fit in the open session's window, and mark each as sent.
+        """Yield as many requests as the session's window allows, and mark them as sent.
 
-        With `pass_on`, the server is asked to forward them to the leader.
+        If `pass_on` is true, the requests ask the server to forward them to the leader.
         """
         if self._draining or (self._paused and self._pausing(now)):
             return
@@ -354,7 +367,9 @@ class CommandStream:
             self._drain()
 
     def silent(self, now: int) -> None:
-        """Count a timeout against every command in flight, and resend those with attempts left."""
+        """Record a timeout for every command in flight. Resend each command unless it has used up
+        its attempts.
+        """
         self._timeouts += 1
         for number in range(self._lowest, self._cursor):
             command = self._window.get(number)
@@ -427,8 +442,8 @@ class CommandStream:
     # --- Session expiry -----------------------------------------------------------------------
 
     def _drain(self) -> None:
-        """Remove the expired session's commands that are not in flight, since they will never get a
-        reply.
+        """Remove commands from the expired session unless they are in flight. The removed commands
+        would never get a reply.
         """
         for number in range(self._cursor, self._next):
             if (command := self._window.get(number)) is not None:
@@ -480,11 +495,11 @@ class OutcomeCall:
 
 
 class UnclaimedOutcomes:
-    """A bounded cache of the outcomes of abandoned calls, and the calls that wait for such
-    outcomes.
+    """Stores the outcomes of commands whose callers have stopped waiting.
 
-    The cluster drops a result once the client has received it. If the caller has given up by then,
-    the client must therefore remember the outcome itself. The oldest outcomes are evicted first.
+    The cluster drops a result once the client has received it, so the client must keep the outcome
+    for a later `resolve`. The cache is bounded, and the oldest outcomes are evicted first. This
+    class also tracks the calls that are waiting for such an outcome.
     """
 
     def __init__(self, calls: OpenCalls, limits: Limits) -> None:

@@ -52,8 +52,8 @@ class Claims(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def lacks(self, right: str) -> str:
         """Return the error message for a request that needs `right`, which the holder lacks."""
         return (
-            f"{self.name} may not do this: it needs the right {right!r}, and the credential allows "
-            f"{', '.join(self.may_what) or 'nothing'}"
+            f"{self.name} may not do this: it needs the {right!r} right, but its credential "
+            f"allows {', '.join(self.may_what) or 'nothing'}"
         )
 
     @property
@@ -79,14 +79,14 @@ class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
     """Fingerprint of the cluster key that the credential was created with."""
     ticket_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
-    """Fingerprint that is sent in datagrams instead of `key_print`.
+    """Fingerprint that datagrams carry instead of `key_print`.
 
-    It is the same for all credentials that were created with one cluster key.
+    All credentials created from the same cluster key have the same fingerprint.
     """
     ticket: Annotated[bytes, Meta(min_length=1, max_length=255)]
     """The claims, encrypted so that only servers can read them."""
     secret: Annotated[bytes, Meta(min_length=32, max_length=32)]
-    """Key that seals the holder's datagrams and the replies to them."""
+    """Key that encrypts the datagrams between the credential's holder and the servers."""
 
 
 encode_claims = msgspec.msgpack.Encoder().encode
@@ -113,11 +113,15 @@ class RevokedName(NamedTuple):
 
 
 SEEN = b"seen"
-"""The server's reply to a revocation request if the revoked name was used recently."""
+"""Reply to a revocation request which indicates that a client has recently used the revoked
+name.
+"""
 
 
 def encode_revoked(revoked: Iterable[tuple[str, int, str]]) -> bytes:
-    """Encode (name, time in microseconds, revoked by) tuples."""
+    """Encode a list of revocations. Each is a tuple of the revoked name, the time in microseconds,
+    and the name of the client that revoked it.
+    """
     return msgspec.msgpack.encode(list(revoked))
 
 

@@ -64,13 +64,14 @@ def load_secret(
     except OSError as error:
         if is_credential(os.fsencode(value)):
             raise ConfigError(
-                "expected a file path, but got a credential, which other users could read here; "
-                "save it in a file that only you can read, and pass the path"
+                "expected a file path, but got a credential; other users could read a "
+                "credential that is passed this way, so save it in a file that only you can "
+                "read, and pass the path"
             ) from None
         if len(str(value)) != KEY_BYTES and _decode_key(os.fsencode(value)) is not None:
             raise ConfigError(
-                "expected a file path, but got a cluster key, which other users could read "
-                "here; save it in a file that only you can read, and pass the path"
+                "expected a file path, but got a cluster key; other users could read a key that is "
+                "passed this way, so save it in a file that only you can read, and pass the path"
             ) from None
         raise ConfigError(f"cannot read the key file {path}: {error.strerror}") from None
     if os.name == "posix" and stat.S_ISREG(mode) and mode & stat.S_IROTH:

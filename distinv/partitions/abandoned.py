@@ -25,7 +25,9 @@ SCAN_INTERVAL_S = (TTL_US / SECOND, 1.5 * TTL_US / SECOND)
 
 class AbandonedOrders:
     def __init__(self, new_requests: Callable[[], Requests], layout: Layout) -> None:
-        """`new_requests` must return a `Requests` with a fresh deadline on each call."""
+        """Create the scanner. Each call to `new_requests` must return a `Requests` object with a
+        new deadline.
+        """
         self._new_requests = new_requests
         self._layout = layout
         self._seen: set[Attempt] = set()
@@ -35,8 +37,8 @@ class AbandonedOrders:
         self._newest: dict[int, int] = {}
         """Highest reservation id that a scan has found, by partition."""
         self._skip: dict[int, int] = {}
-        """For each partition, the reservation id up to which scans can skip, because no order has
-        an open reservation in that range.
+        """Maps each partition to the reservation id after which scans start. No order has an open
+        reservation up to that id.
         """
 
     async def run(self) -> None:

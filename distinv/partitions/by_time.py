@@ -46,9 +46,9 @@ async def page_by_time(
         return prepared.read(await query_partition(requests, number, replace(limited, limit=limit)))
 
     async def read_first(number: int) -> Page[T]:
-        """Return the rows that the merge takes from a partition's page.
+        """Return the rows from one partition's page that belong in the merged page.
 
-        If it takes only some of them, query those rows again to get the cursor that follows them.
+        If only part of the page is used, that part is queried again to get the right `next` cursor.
         """
         if taken[number] == len(pages[number]):
             return pages[number]
@@ -73,9 +73,10 @@ async def page_by_time(
 
 
 def _taken(pages: Mapping[int, Page[Any]], limit: int, newest_first: bool) -> Counter[int]:
-    """Return the number of rows to take from each page.
+    """Return the number of rows to take from each partition's page.
 
-    Merging stops once a page with a `next` cursor is exhausted, since its next row is unknown.
+    The merge stops when it has used up a page and that partition has more rows, because the next of
+    those rows is unknown.
     """
     taken: Counter[int] = Counter()
     times = [[(_time_of(row), number) for row in page] for number, page in pages.items()]

@@ -219,9 +219,10 @@ class PartitionedBackend(Backend):
         self.claims = clients[0].claims
         names = "\0".join(["", *(each.cluster_name for each in clients)])
         self.attempts = Attempts(names, clients[0].cluster_id)
-        """Tracks attempts of whole commands, under a name that no cluster can have.
+        """Tracks the attempts of each command as a whole. Each partition's client tracks the
+        individual steps.
 
-        Each partition's client tracks the individual steps.
+        The attempts are stored under a cluster name that no real cluster can have.
         """
         self.group: TaskGroup | None = None
         """Task group for watch queries and for the scan for abandoned orders."""
@@ -230,7 +231,9 @@ class PartitionedBackend(Backend):
         read-only client never writes.
         """
         self._waiting: dict[anyio.Event, set[int]] = {}
-        """The commands currently in `_check_before`, and the partitions of each."""
+        """Maps each command that is waiting for the layout check to the partitions that the command
+        uses.
+        """
 
     async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
         requests, key = self.requests(timeout), text(key)
@@ -301,9 +304,10 @@ class PartitionedBackend(Backend):
     async def _check_before(
         self, operations: Sequence[Operation], parts: routing.Parts, timeout: float | None
     ) -> float:
-        """Check the layout, and return the seconds left for the command.
+        """Check the partition layout, and return the number of seconds left before the command
+        times out.
 
-        Commands for the same partition leave this method in the order in which they entered it.
+        This method preserves the order of commands that use the same partition.
         """
         requests = self.requests(timeout)
         create = any(
@@ -354,7 +358,9 @@ class PartitionedBackend(Backend):
             self.group.start_soon(self._abandoned.run)
 
     async def begin(self, call: Call[T], timeout: float | None) -> T | DistinvError:
-        """Run the command to completion, so that the next one cannot overtake any of its steps."""
+        """Run all steps of the command before returning, so that the next command cannot overtake
+        it.
+        """
         try:
             return await self.send(call, timeout)
         except DistinvError as error:

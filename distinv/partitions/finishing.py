@@ -73,13 +73,13 @@ class Attempt:
     numbers: tuple[int, ...]
     """The partition numbers in ascending order."""
     primary: int
-    """Id of the reservation in the lowest partition."""
+    """Id of the primary reservation, which is in the order's lowest-numbered partition."""
 
     @property
     def reference(self) -> str:
-        """The reference of the secondary reservations.
+        """The reference that is stored in each secondary reservation.
 
-        It also serves as the key of an order that was sent without an idempotency key.
+        If the order was sent without an idempotency key, this reference also serves as its key.
         """
         return f"{self.order}:{self.primary}"
 
@@ -101,13 +101,18 @@ def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt |
 
 
 def attempt_sold_by(accepted: Accepted, count: int) -> Attempt | None:
-    """Return the attempt whose reservation was fulfilled by the `accepted` command, or None."""
+    """Return the order attempt that a fulfill command completed, or None. `accepted` is the outcome
+    of that command.
+    """
     rows = accepted.reservations
     return attempt_of(rows[0].reference, rows[0].id, count) if rows else None
 
 
 async def finish(requests: Requests, attempt: Attempt) -> Accepted | None:
-    """Complete a sold attempt and return its outcome, or abort an unsold one and return None."""
+    """Finish an order attempt.
+
+    If the order was sold, complete it and return its outcome. Otherwise, abort it and return None.
+    """
     return await apply_decision(requests, attempt, await decide(requests, attempt))
 
 
@@ -172,8 +177,8 @@ async def fulfill(
     about: Metadata,
     key: str | None,
 ) -> Accepted:
-    """Fulfill a secondary reservation of a sold attempt, unless another client has already done
-    so.
+    """Fulfill one of the remaining reservations of a sold order, unless another client has already
+    done so.
     """
     with suppress(ReservationClosed):
         # The key is sent only so that this partition can detect later reuse of it. An error about
@@ -196,9 +201,10 @@ def sale(decision: Accepted, others: dict[int, Accepted]) -> Accepted:
 async def finish_all(
     requests: Requests, check: Callable[[int], Awaitable[None]], timeout_s: float
 ) -> FinishReport:
-    """Finish every attempt that has an open reservation, and only then raise any error.
+    """Finish every order attempt that has an open reservation.
 
-    `check` is called for each partition first. `timeout_s` applies to each attempt.
+    Errors are raised only after all attempts have been processed. `check` is called for each
+    partition first. `timeout_s` applies to each attempt separately.
     """
 
     async def scan(number: int) -> list[Reservation]:
@@ -224,9 +230,10 @@ async def finish_all(
 
 
 async def finish_reachable(requests: Requests, attempt: Attempt, down: frozenset[int]) -> bool:
-    """Finish an attempt in the reachable partitions, and return whether it was sold.
+    """Finish an order attempt in all partitions that are reachable, and return whether the order
+    was sold.
 
-    The primary's partition must be reachable.
+    The partition that holds the primary reservation must be reachable.
     """
     up = tuple(number for number in attempt.numbers if number not in down)
     return await finish(requests, Attempt(attempt.order, up, attempt.primary)) is not None
@@ -266,8 +273,8 @@ async def _record(requests: Requests, number: int, seq: int) -> Record:
 
 def lost_reservation(attempt: Attempt, number: int) -> StorageError:
     return StorageError(
-        f"partition {number} no longer has its reservation for {attempt.reference}, because the "
-        "partition was restored from a backup or the reservation was released manually. Compare "
-        "the ledgers, then fulfill or release the reservations with this reference in each "
-        "partition."
+        f"partition {number} no longer has its reservation for {attempt.reference}. Either the "
+        "partition was restored from a backup, or the reservation was released manually. "
+        "Compare the ledgers of the partitions. Then fulfill or release each reservation that "
+        "has this reference."
     )

@@ -1,12 +1,13 @@
 """Verify that each cluster is the expected partition, and not a wrong, empty or replaced cluster.
 
-Each partition stores a layout record, an item that holds the partition's number, a hash of the list
-of clusters, and the inventory's random id. A client reads the record before its first request to
-that partition. The id is stored in the item's `unit`, because older clients compare the name and
-attributes exactly.
+Each partition stores a layout record. This record is an item that holds the partition's number, a
+hash of the list of clusters, and the inventory's random id. A client reads the record before its
+first request to that partition. The id is stored in the item's `unit` field, because older clients
+require an exact match of the name and attributes.
 
-A new inventory is recorded in two rounds, first as pending in every partition and then as complete.
-If one partition is complete and another is empty, the empty one must therefore have lost its data.
+The records of a new inventory are written in two rounds. The first round writes a pending record to
+every partition, and the second marks the records as complete. So if one partition has a complete
+record and another is empty, the empty partition must have lost its data.
 """
 
 from __future__ import annotations
@@ -56,9 +57,9 @@ class Layout:
         self._names = names
         self._attributes = {"clusters": sha256(json.dumps(names).encode()).hexdigest()[:16]}
         self._checked: dict[int, int] = {}
-        """Id of the verified cluster, by partition.
+        """Maps each partition number to the id of the cluster that was verified.
 
-        A client may later switch to another cluster.
+        The id is needed because a partition's client may later switch to another cluster.
         """
         self._accepted: dict[int, Item] = {}
         """The verified layout records, which all later records must match."""
@@ -71,8 +72,8 @@ class Layout:
     ) -> None:
         """Verify the given partitions, raising ConfigError on a mismatch.
 
-        If `create` is true, record the layout of a new inventory. Otherwise a new inventory is left
-        untouched, which is safe because it has no items and so no stock to misplace.
+        If the inventory is new, its layout is recorded only if `create` is true. Skipping this is
+        safe, because a new inventory has no stock that could end up in the wrong partition.
         """
         found = await gather(self.unchecked(numbers), partial(self._read, requests))
         if any(each is None or (create and _is_pending(each)) for each in found.values()):
@@ -162,10 +163,10 @@ class Layout:
         return await requests.call(number, call)
 
     async def _find_witness(self, requests: Requests, only: Mapping[int, Item]) -> None:
-        """Compare the first layout record that was read with the records of the other partitions.
+        """Compare the first layout record with the records of the other partitions.
 
-        Raises ConfigError if other partitions respond and all of them belong to a different
-        inventory.
+        Raises ConfigError if at least one other partition responds, and every partition that
+        responds belongs to a different inventory.
         """
         ((own, record),) = only.items()
         mismatched: dict[int, Item] = {}
@@ -204,8 +205,8 @@ class Layout:
 
 
 async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bool:
-    """Return whether the state of this partition proves that a layout record was written to every
-    partition.
+    """Return whether this partition shows that the inventory is in use. If so, every partition must
+    have a layout record.
     """
     if record is None:
         return False

@@ -1,11 +1,12 @@
-"""The caller's side of a multi-partition order. See `finishing` for the invariant.
+"""The steps that a client takes to sell a multi-partition order. See `finishing` for the invariant.
 
     primary        reserve ─┐                   ┌─ fulfill ─┐
     secondaries             └─ reserve, commit ─┘ (decides) └─ fulfill
 
-If the order has an idempotency key, each step's key is derived from it, so that a retry continues
-the open attempt instead of competing with it for stock. Otherwise each step uses a session key like
-any other command, and does not count against the limit on explicit keys.
+If the order has an idempotency key, the key of each step is derived from the order's key. A retry
+then continues the open attempt, and does not reserve the same stock again. Without an idempotency
+key, each step uses a session key like any other command. Session keys do not count toward the limit
+on idempotency keys.
 """
 
 from __future__ import annotations
@@ -42,14 +43,17 @@ from distinv.partitions.results import combine_errors, key_reused
 from distinv.partitions.routing import split
 
 TTL_US = 30_000_000
-"""Time limit for deciding an attempt, three times the default timeout.
+"""Time within which an order attempt must be sold before it expires (three times the default
+timeout).
 
 Retries must use the same value.
 """
 CLEAN_UP_S = 2.0
 """Time allowed for ending an attempt after an error or cancellation. It outlasts an election."""
 ATTEMPTS = 3
-"""Maximum attempts per call. An attempt is aborted if it expires or `finish_orders` finds it."""
+"""Maximum number of attempts to sell an order in one call. An attempt is aborted if its reservation
+expires or if `finish_orders` runs in the meantime.
+"""
 ABORTED = ("released", "expired")
 
 
@@ -100,10 +104,10 @@ class Order:
         raise Unavailable(f"the order was aborted {ATTEMPTS} times, and nothing was sold")
 
     async def _sold_before(self) -> Attempt | None:
-        """Return the attempt that was already sold under this key, or None.
+        """Return the attempt that already completed the sale with this idempotency key, or None.
 
-        Raises IdempotencyKeyReused if one of the order's partitions used the key for another
-        command.
+        Raises IdempotencyKeyReused if the key was used for a different command in one of the
+        order's partitions.
         """
         if self._key is None:
             return None
@@ -117,8 +121,8 @@ class Order:
         return None
 
     async def _open(self) -> Attempt:
-        """Make the primary reservation, or find the one that an earlier call with the same key
-        made.
+        """Create the order's primary reservation. If an earlier call with the same key already
+        created it, reuse it.
         """
         requests, (first, *others) = self._requests, self._numbers
         try:
@@ -164,7 +168,7 @@ class Order:
             return await self._complete_late(attempt, replayed=decision.replayed)
 
     async def _complete_late(self, attempt: Attempt, *, replayed: bool) -> Accepted:
-        """Try once more to complete a sale, in case the call merely ran out of time."""
+        """Try once more to complete a sale, because the first try may only have timed out."""
         with self._after_sale(attempt):
             sold = await finishing.finish(self._requests.within(CLEAN_UP_S), attempt)
             if sold is None:
@@ -172,9 +176,9 @@ class Order:
         return replace(sold, replayed=replayed)
 
     async def _clean_up(self) -> None:
-        """Look up the latest attempt and try to end it.
+        """Look up the order's latest attempt, and try to finish it.
 
-        The lookup is needed because the response with the attempt's id may have been lost.
+        The client may not know the attempt's id, because a response may have been lost.
         """
         requests = self._requests.within(CLEAN_UP_S)
         with suppress(DistinvError):
@@ -189,7 +193,9 @@ class Order:
         return held.id
 
     async def _recover(self, attempt: Attempt, error: DistinvError) -> Accepted | None:
-        """End an attempt after a failed step. The attempt may turn out to have been sold anyway."""
+        """End an order attempt after one of its steps has failed. The order may turn out to be sold
+        despite the failure.
+        """
         requests = self._requests.within(CLEAN_UP_S)
         in_doubt = isinstance(error, OutcomeUnknown)
         was_overtaken = isinstance(error, ReservationClosed | IdempotencyKeyReused)
@@ -252,7 +258,9 @@ class Order:
 
 @contextmanager
 def _before_decision() -> Iterator[None]:
-    """Convert OutcomeUnknown to TimedOut, since no step before the decision can sell anything."""
+    """Convert OutcomeUnknown to TimedOut. This is safe because nothing is sold until the primary
+    reservation is fulfilled.
+    """
     try:
         yield
     except OutcomeUnknown as error:

@@ -59,7 +59,9 @@ async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operat
 
 
 def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
-    """Return the levels that an operation needs, each with its net change."""
+    """Return the stock levels that an operation uses, together with the net change to each
+    level.
+    """
     levels: dict[_Key, Stock] = {}
     for target in operation.touches():
         if isinstance(target, ItemEntry) and not target.may_create:

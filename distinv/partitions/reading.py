@@ -53,8 +53,8 @@ def split_query(query: q.Query, count: int) -> Parts:
             return dict.fromkeys(everywhere, replace(query, limit=limit))
         case q.LedgerQuery(since_seq=int(), sku=None):
             raise InvalidRequest(
-                "since cannot be a seq here, because each partition has its own; pass a time "
-                "instead, or specify a SKU"
+                "`since` cannot be a seq, because each partition numbers its commands "
+                "separately; pass a time instead, or specify a SKU"
             )
         case q.CountsQuery():
             raise InvalidRequest(NO_STOCKTAKES)
@@ -68,7 +68,7 @@ def split_query(query: q.Query, count: int) -> Parts:
 
 
 async def query_partition(requests: Requests, number: int, query: q.Query) -> Any:
-    """Return one partition's result without distinv's internal rows."""
+    """Query one partition, and remove distinv's internal items and reservations from the result."""
     found = await requests.answer(number, query)
     if isinstance(query, q.ItemListQuery):
         return replace(found, items=tuple(row for row in found.items if row.sku != LAYOUT_SKU))
@@ -128,8 +128,8 @@ async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts)
 def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[Any, Any]:
     """Return the merged rows and the next cursor.
 
-    The result stops where the first of the pages ends, because rows beyond that point may be
-    missing.
+    The result stops at the page that ends earliest, because that page's partition may have more
+    rows.
     """
     key = attrgetter(*order)
     end = min((page.next for page in pages if page.next is not None), default=None)

@@ -22,7 +22,9 @@ _SESSION_KEY = re.compile(rf"{RESERVED}([0-9]+):(.+)")
 
 
 def session_key_in(number: int, key: str | None) -> str:
-    """Qualify a session key with its partition, since session ids can repeat across partitions."""
+    """Prefix a session key with the partition number, because different partitions can use the same
+    session id.
+    """
     return f"{RESERVED}{number}:{key}"
 
 

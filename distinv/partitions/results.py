@@ -41,7 +41,11 @@ def in_line_order(accepted: Accepted, operations: Sequence[Operation]) -> Accept
 
 
 def combine_errors(errors: Collection[DistinvError]) -> DistinvError:
-    """Return the first error other than InsufficientStock, or else one that lists all shortages."""
+    """Combine the errors of several partitions into one error.
+
+    If all errors are InsufficientStock, the result lists all their shortages. Otherwise, the result
+    is the first error of another type.
+    """
     shortages: list[Shortage] = []
     for error in errors:
         if not isinstance(error, InsufficientStock):

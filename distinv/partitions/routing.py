@@ -39,7 +39,9 @@ unknown and never matches an unrelated reservation.
 """
 
 Parts: TypeAlias = dict[int, dict[int, c.Operation]]
-"""Each partition's share of a command, keyed by partition number and then by operation index."""
+"""The operations of a command, grouped by partition number. Within a partition, each operation is
+keyed by its index in the command.
+"""
 
 
 @lru_cache(maxsize=16_384)
@@ -96,8 +98,8 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
             raise InvalidRequest(NO_STOCKTAKES)
         case d.OfCommand():
             raise InvalidRequest(
-                "each partition has its own seq; use .partition(sku).reverse(seq) (--cluster "
-                "NAME-1) with the seq from the SKU's ledger entry"
+                "each partition has its own seq; look up the seq in the SKU's ledger, then call "
+                ".partition(sku).reverse(seq), or pass --cluster NAME-1 on the command line"
             )
         case _:
             assert_never(target)

@@ -1,12 +1,13 @@
-"""Apply a multi-partition command other than an order, once per partition but not atomically.
+"""Apply a command that spans several partitions and is not an order.
 
-Commands such as `receive` and `put_location` cannot be prepared with a reservation, so all
-partitions are checked first. If a command still fails partway, the error says so, and resending the
-command with the same key completes it.
+Such a command is applied once in each partition, but not atomically. Commands such as `receive` and
+`put_location` cannot be prepared with a reservation, so all partitions are checked first. If the
+command fails partway anyway, the error says so. Resending the command with the same key completes
+it.
 
-The last partition receives the caller's key, after all other partitions have accepted their shares
-under `share_key`. The caller's key is therefore recorded if and only if the whole command was
-applied.
+Every partition except the last receives its part of the command with a derived key (`share_key`).
+Once they have all accepted, the last partition receives its part with the caller's key. The
+caller's key is therefore recorded if and only if the whole command was applied.
 """
 
 from __future__ import annotations

@@ -43,8 +43,8 @@ class MergedWatch:
             positions = after.split("_") if isinstance(after, str) else ()
         if len(positions) != len(clients):
             raise InvalidRequest(
-                "with partitions, `after` must be a token from a watch over the same "
-                "partitions, or 0 for the whole history"
+                "with partitions, `after` must be a token from an earlier watch on the same "
+                "partitions, or 0 to watch from the beginning"
             )
         kinds = kinds if kinds is None or isinstance(kinds, str) else list(kinds)
         self._clients = clients
@@ -78,13 +78,15 @@ class MergedWatch:
             return list(self._read(number, response))
         except WatchCompacted as error:
             raise WatchCompacted(
-                f"the watch has fallen too far behind in partition {number}, or its token is "
-                "from another cluster; start a new watch and then read the stock again",
+                f"the watch has fallen too far behind in partition {number}, or the token is "
+                "from another cluster; start a new watch, and then read the stock again",
                 oldest_token="_".join((self._tokens | {number: error.oldest_token}).values()),
             ) from error
 
     async def _begin(self) -> None:
-        """Query every partition once, because a merged token needs a position in each."""
+        """Query every partition once, because the combined watch token needs a position from each
+        partition.
+        """
         first = await gather(self._watches, self._next_history)
         for number, watch in self._watches.items():
             if self._from_now:

@@ -150,7 +150,9 @@ class ThreadBackend(Backend, Generic[Client]):
 
 
 def _leave_in_doubt(connection: _Connection[Client], attempts: Attempts, key: str) -> None:
-    """Keep an interrupted call's key in doubt, since its caller will never see the result."""
+    """Mark the outcome of an interrupted call as unknown, because the caller never sees the
+    result.
+    """
 
     async def once_it_has_begun() -> None:
         await anyio.lowlevel.checkpoint()
@@ -329,7 +331,9 @@ class LiveStock(live.LiveReads):
 
     @property
     def is_current(self) -> bool:
-        """Whether a server with a leader has confirmed the copy within the last three seconds."""
+        """Whether the data is up to date, as confirmed within the last three seconds by a server
+        that has a leader.
+        """
         return self._live().is_current
 
     def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:

@@ -19,7 +19,9 @@ T = TypeVar("T")
 
 
 class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
-    """Thread backend that also forwards the methods that merge results from several partitions."""
+    """A `ThreadBackend` for partitioned clients. It also supports the methods that merge results
+    from several partitions.
+    """
 
     is_partitioned = True
 

@@ -94,7 +94,7 @@ def test_blocking_client_works_inside_running_event_loop(
     assert anyio.run(cell, backend=caller) == 99
 
 
-def test_interrupted_blocking_call_leaves_its_key_in_doubt(
+def test_interrupted_blocking_call_has_an_unknown_outcome(
     server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The client's thread gets the receipt, but the caller never does."""

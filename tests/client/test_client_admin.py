@@ -64,7 +64,7 @@ def test_retried_removal_succeeds_if_server_is_already_gone(what: str, reason: s
 
 
 @pytest.mark.parametrize("reason", ["not_leader", "overloaded"])
-def test_removing_unknown_server_fails_if_no_attempt_was_started(reason: str) -> None:
+def test_removing_an_unknown_server_fails_unless_an_earlier_attempt_started(reason: str) -> None:
     admin = AdminCall("remove")
     admin.send()
     admin.reject(reason)
@@ -75,7 +75,7 @@ def test_removing_unknown_server_fails_if_no_attempt_was_started(reason: str) ->
     assert UNKNOWN in str(error)
 
 
-def test_retried_promotion_of_unknown_server_fails() -> None:
+def test_promoting_an_unknown_server_fails_even_after_a_retry() -> None:
     admin = AdminCall("promote")
     admin.send()
     admin.reads.rewind()
@@ -102,7 +102,7 @@ def test_unanswered_admin_request_has_unknown_outcome() -> None:
 
 
 @pytest.mark.parametrize("reason", ["", "no_leader", "not_leader", "overloaded"])
-def test_admin_request_that_no_leader_started_is_unavailable(reason: str) -> None:
+def test_admin_request_raises_unavailable_if_no_leader_started_it(reason: str) -> None:
     admin = AdminCall("remove")
     if reason:
         admin.send()

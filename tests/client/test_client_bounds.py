@@ -66,7 +66,7 @@ def test_malformed_datagrams_are_dropped() -> None:
     world.answer(world.submit(b"b"))
 
 
-def test_reply_that_is_not_fresh_is_ignored() -> None:
+def test_client_ignores_a_reply_that_could_be_a_replay() -> None:
     """A message that is not addressed to this specific process could be an old recording."""
     world = World()
     world.answer(world.submit(b"a"))

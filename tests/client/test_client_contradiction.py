@@ -61,7 +61,7 @@ def test_conflicting_leader_hints_cause_no_retry_storm(kind: str, naming: Naming
     assert world.now - began < world.timing.heartbeat_us, "a new leader is used at once"
 
 
-def test_client_does_not_switch_to_follower_of_current_server() -> None:
+def test_client_does_not_switch_from_its_server_to_one_of_its_followers() -> None:
     """The current server leads but has lost its quorum. Its follower can only point back to it."""
     world = World(2)
     world.answer(world.submit(b"0"))
@@ -78,7 +78,7 @@ def test_client_does_not_switch_to_follower_of_current_server() -> None:
     assert requests(world.servers[1]) == []
 
 
-def test_later_rejections_do_not_delay_switch_to_new_leader() -> None:
+def test_rejections_after_a_leader_hint_do_not_delay_the_switch() -> None:
     """The first rejection names the leader. The rest of the datagram would restart the backoff."""
     world = World(2)
     world.answer(world.submit(b"0"))
@@ -122,7 +122,7 @@ def test_new_leader_is_used_as_soon_as_it_is_reachable() -> None:
     assert world.now - rejected_at[-1] < 10 * MILLISECOND
 
 
-def test_new_leader_is_used_immediately_after_stale_hint() -> None:
+def test_stale_leader_hint_does_not_delay_switching_to_the_new_leader() -> None:
     """The new leader takes over while the client is still pinging the one reported before."""
     world = World(3)
     world.answer(world.submit(b"0"))

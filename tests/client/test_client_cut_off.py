@@ -24,7 +24,7 @@ def test_leader_unreachable_error_names_the_leader() -> None:
         assert isinstance(end.error, LeaderUnreachable)
         assert isinstance(end.error, NoLeader)
         host, port = world.servers[0].address
-        assert f"The leader {world.servers[0].name} does not answer" in str(end.error)
+        assert f"cannot reach the leader {world.servers[0].name}" in str(end.error)
         assert f"{host}:{port}" in str(end.error)
 
 
@@ -91,7 +91,7 @@ def test_session_is_opened_through_a_follower() -> None:
     assert end.value == b"ok:a"
 
 
-def test_other_session_is_closed_through_a_follower() -> None:
+def test_client_can_close_another_session_through_a_follower() -> None:
     world = world_behind_a_firewall()
     world.answer(world.submit(b"a"))
     world.answer(world.client.end_session(77, world.now, world.now + 10 * SECOND))

@@ -21,7 +21,7 @@ def dissolved(world: World, gone: ClusterDissolved) -> None:
     world.leader = 2
 
 
-def test_client_without_session_follows_dissolution_immediately() -> None:
+def test_client_without_a_session_leaves_a_dissolved_cluster_immediately() -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     dissolved(world, ClusterDissolved(CLUSTER, CLUSTER_ID, OTHER))
@@ -31,7 +31,7 @@ def test_client_without_session_follows_dissolution_immediately() -> None:
     assert world.now - began < world.timing.suspect_ceiling_us, "it must not wait for a timeout"
 
 
-def test_client_with_session_ignores_dissolution() -> None:
+def test_client_with_a_session_ignores_a_cluster_dissolved_message() -> None:
     """A cluster that holds the client's commands cannot have dissolved."""
     world = World(2)
     world.answer(world.submit(b"0"))
@@ -60,7 +60,7 @@ def send_dissolution(world: World, message: ClusterDissolved) -> None:
         ClusterDissolved(CLUSTER, 0, OTHER),
     ],
 )
-def test_connected_client_ignores_dissolution(message: ClusterDissolved) -> None:
+def test_connected_client_ignores_a_cluster_dissolved_message(message: ClusterDissolved) -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     home = world.client.current_server
@@ -79,7 +79,9 @@ def test_connected_client_ignores_dissolution(message: ClusterDissolved) -> None
         (ClusterDissolved(CLUSTER, 66, OTHER), CLUSTER_ID),
     ],
 )
-def test_dissolution_of_another_cluster_is_ignored(message: ClusterDissolved, held: int) -> None:
+def test_client_ignores_the_news_that_another_cluster_was_dissolved(
+    message: ClusterDissolved, held: int
+) -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     world.crash(1)
@@ -90,7 +92,7 @@ def test_dissolution_of_another_cluster_is_ignored(message: ClusterDissolved, he
     assert world.client_endpoint.cluster_id == held
 
 
-def test_client_without_cluster_id_ignores_dissolution() -> None:
+def test_client_without_a_cluster_id_ignores_a_cluster_dissolved_message() -> None:
     world = World(2)
     for number in (1, 2):
         world.move_to_cluster(number, 0)

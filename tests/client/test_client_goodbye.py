@@ -11,7 +11,9 @@ from distinv.wire.endpoint import Endpoint
 pytestmark = pytest.mark.anyio
 
 
-async def test_goodbye_makes_server_suspend_the_link(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_server_suspends_the_link_when_the_client_says_goodbye(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     suspended: list[int] = []
     monkeypatch.setattr(Endpoint, "suspend", lambda endpoint, peer: suspended.append(peer))
     async with MemoryCluster(1) as shop:

@@ -146,7 +146,7 @@ def test_commands_are_resent_when_new_leader_is_unreachable() -> None:
     assert world.now - began < world.timing.client_ping_us + 10 * MILLISECOND
 
 
-def test_leaderless_server_is_left_before_silence_timeout() -> None:
+def test_client_leaves_a_leaderless_server_without_waiting_for_a_timeout() -> None:
     """The server accepts the command, loses its leader, and reports that in its next pong."""
     world = World(2)
     world.answer(world.submit(b"0"))

@@ -19,7 +19,7 @@ def test_command_cancelled_before_sending_is_never_sent() -> None:
     assert numbers(world.servers[0]) == [(1, 1, b"b")]
 
 
-def test_command_cancelled_after_sending_is_resent_as_cancellation() -> None:
+def test_client_sends_a_cancellation_if_a_sent_command_is_cancelled() -> None:
     world = World(2)
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -35,7 +35,7 @@ def test_command_cancelled_after_sending_is_resent_as_cancellation() -> None:
     assert outcome.value == VOID
 
 
-def test_reply_to_cancelled_call_is_kept_but_not_delivered() -> None:
+def test_result_of_a_cancelled_call_can_be_looked_up_later() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     call = world.submit(b"a")
@@ -48,7 +48,7 @@ def test_reply_to_cancelled_call_is_kept_but_not_delivered() -> None:
     assert outcome.value == b"ok:a"
 
 
-def test_every_kind_of_call_can_be_detached() -> None:
+def test_every_kind_of_call_can_be_cancelled() -> None:
     world = World()
     world.crash(1)
     deadline = world.now + SECOND
@@ -65,7 +65,7 @@ def test_every_kind_of_call_can_be_detached() -> None:
     assert world.completions == {}
 
 
-def test_end_all_reports_unknown_outcome_only_for_sent_commands() -> None:
+def test_failing_all_calls_reports_unknown_outcome_only_for_sent_commands() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = lambda server, peer, message: not isinstance(message, Ping)

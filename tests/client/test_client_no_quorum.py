@@ -68,7 +68,7 @@ def test_client_leaves_isolated_follower_for_known_leader() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_client_accepts_report_of_leader_loss_with_an_old_ballot() -> None:
+def test_client_learns_of_a_lost_leader_even_from_a_report_with_old_ballot() -> None:
     """The server lost a leader whose ballot is older than the latest that the client has seen."""
     world = World(2)
     world.answer(world.submit(b"0"))

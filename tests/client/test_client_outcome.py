@@ -15,7 +15,7 @@ from distinv.wire.messages import Message, Request
 # --- Commands that were not appended ----------------------------------------------------------
 
 
-def test_command_is_unavailable_and_cancelled_if_never_appended() -> None:
+def test_command_that_never_reaches_the_log_raises_unavailable() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
@@ -113,7 +113,7 @@ def test_unanswered_attempts_are_limited() -> None:
     assert with_command == [1, 2, 3]
 
 
-def test_attempts_outlast_the_default_deadline() -> None:
+def test_client_keeps_retrying_until_the_default_deadline() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow

@@ -67,7 +67,7 @@ def test_rejections_do_not_increase_read_timeout() -> None:
     assert world.now - began < world.timing.client_read_us + 200 * MILLISECOND
 
 
-def test_rejection_resets_increased_read_timeout() -> None:
+def test_read_timeout_returns_to_normal_after_a_rejection() -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     world.servers[0].intercept = swallow_reads

@@ -60,7 +60,7 @@ def test_expired_session_is_reopened_transparently() -> None:
     assert world.log.effects == [b"%d" % number for number in range(5)]
 
 
-def test_session_expiry_fails_unresolved_commands_and_sends_the_rest() -> None:
+def test_session_expiry_fails_commands_in_flight_and_sends_queued_ones() -> None:
     world = World(limits=Limits(session_window=3))
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -80,7 +80,7 @@ def test_session_expiry_fails_unresolved_commands_and_sends_the_rest() -> None:
     assert world.log.effects == [b"0", b"4", b"5"]
 
 
-def test_expired_session_is_drained_when_replies_are_lost() -> None:
+def test_client_recovers_from_session_expiry_even_if_replies_are_lost() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.log.expire_all()
@@ -122,7 +122,7 @@ def test_cancelled_command_is_dropped_with_its_expired_session() -> None:
 # --- Closing another client's session ---------------------------------------------------------
 
 
-def test_other_clients_session_is_ended_through_the_log() -> None:
+def test_client_can_close_the_session_of_another_client() -> None:
     world = World(2)
     world.servers[0].intercept = lambda server, peer, message: isinstance(message, EndSession)
     call = world.client.end_session(12_345, world.now, world.now + 10 * SECOND)
@@ -137,7 +137,7 @@ def test_other_clients_session_is_ended_through_the_log() -> None:
     assert world.log.ended == [12_345]
 
 
-def test_end_session_moves_from_follower_to_leader() -> None:
+def test_client_switches_to_the_leader_to_close_a_session() -> None:
     """A follower drops the request without replying."""
     world = World(2)
     world.cut.add(world.servers[0].address)
@@ -152,7 +152,7 @@ def test_end_session_moves_from_follower_to_leader() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_end_session_without_reachable_leader_does_not_block_reads() -> None:
+def test_closing_a_session_does_not_block_reads_if_leader_is_unreachable() -> None:
     world = World(2)
     world.cut.add(world.servers[0].address)
     world.answer(world.query(b"0", linearizable=False))
@@ -165,7 +165,7 @@ def test_end_session_without_reachable_leader_does_not_block_reads() -> None:
     assert len(world.servers[1].received_of_type(Query)) == 21, "no query was sent twice"
 
 
-def test_end_session_without_reachable_leader_does_not_resend_reads() -> None:
+def test_closing_a_session_does_not_resend_reads_if_leader_is_unreachable() -> None:
     """This holds even if an earlier attempt to reach the leader did cause a resend."""
     world = World(2)
     world.answer(world.query(b"0", linearizable=False))

@@ -31,7 +31,7 @@ def test_silence_timeout_grows_for_busy_server_and_recovers() -> None:
     assert silence.timeout_us == TIMING.client_silence_us
 
 
-def test_silence_timeout_doubles_when_abandoned_server_returns() -> None:
+def test_timeout_doubles_when_a_server_presumed_dead_answers_again() -> None:
     """Otherwise, thousands of clients would leave a busy server and search again every 300 ms."""
     world = World()
     world.answer(world.submit(b"0"))

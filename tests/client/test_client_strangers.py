@@ -22,7 +22,7 @@ def test_wrong_key_is_reported_long_before_the_deadline(client_key: bytes | None
     assert isinstance(end.error, PermissionDenied)
 
 
-def test_server_with_another_key_does_not_hide_own_cluster() -> None:
+def test_client_finds_its_cluster_despite_a_server_with_a_different_key() -> None:
     world = World(2, key=bytes(32), client_key=bytes(32))
     world.servers[0]._key = bytes(31) + b"k"
     world.servers[0].start()
@@ -44,7 +44,7 @@ def test_client_recovers_when_server_gets_the_right_key() -> None:
     assert isinstance(end.error, NoServer)
 
 
-def test_late_reply_to_previous_client_is_not_a_key_rejection() -> None:
+def test_late_reply_to_a_previous_client_is_not_reported_as_a_wrong_key() -> None:
     """A client restarts at the same address with another key, while the server is down."""
     world = World(key=bytes(31) + b"k", client_key=bytes(32))
     server = world.servers[0]
@@ -57,7 +57,7 @@ def test_late_reply_to_previous_client_is_not_a_key_rejection() -> None:
 
 
 @pytest.mark.parametrize("away", [3, 20])
-def test_foreign_key_rejection_is_ignored_during_an_outage(away: int) -> None:
+def test_client_ignores_wrong_key_errors_from_other_clusters_in_an_outage(away: int) -> None:
     world = World(2, key=bytes(32), client_key=bytes(32))
     world.servers[1]._key = bytes(31) + b"k"
     world.servers[1].start()
@@ -75,7 +75,7 @@ def test_foreign_key_rejection_is_ignored_during_an_outage(away: int) -> None:
         assert isinstance(errors[1], NoServer)
 
 
-def test_old_key_rejection_does_not_fail_calls_during_failover() -> None:
+def test_earlier_wrong_key_error_does_not_fail_calls_during_a_failover() -> None:
     """One server has another key. The leader crashes, and the third server answers immediately."""
     world = World(3, key=bytes(32), client_key=bytes(32))
     world.servers[2]._key = bytes(31) + b"k"
@@ -107,7 +107,7 @@ def test_client_with_session_stays_with_its_cluster() -> None:
     assert world.log.effects == [b"0"]
 
 
-def test_client_without_session_abandons_vanished_cluster() -> None:
+def test_client_without_a_session_switches_cluster_if_its_servers_are_gone() -> None:
     """This happens when two empty clusters meet, and one of them dissolves."""
     world = World(2)
     world.answer(world.query(b"0"))

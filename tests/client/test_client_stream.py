@@ -59,7 +59,7 @@ def test_empty_or_oversized_command_is_invalid(command: bytes) -> None:
         World().submit(command)
 
 
-def test_stream_resends_in_order_from_rejected_command() -> None:
+def test_stream_resends_a_rejected_command_and_all_later_ones_in_order() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
@@ -92,7 +92,7 @@ def test_late_rejection_of_old_attempt_causes_no_resend() -> None:
     assert numbers(world.servers[0])[1:] == [(2, 1, b"a"), (2, 2, b"a")]
 
 
-def test_stream_resends_from_first_unanswered_command_after_a_gap() -> None:
+def test_stream_resends_all_unanswered_commands_when_one_goes_missing() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
@@ -110,7 +110,7 @@ def test_stream_resends_from_first_unanswered_command_after_a_gap() -> None:
     ("reason", "error"),
     [("invalid_request", InvalidRequest), ("version_mismatch", VersionMismatch)],
 )
-def test_unreadable_command_fails_without_blocking_the_stream(
+def test_unreadable_command_fails_without_blocking_later_commands(
     reason: str, error: type[DistinvError]
 ) -> None:
     world = World()

@@ -84,7 +84,7 @@ def key(
         (lambda: drop(cluster(key(OLD, clients=1), key(NEW))), "clients still use the key"),
         (
             lambda: check_releases(cluster(key(OLD, ("east", "north"))), has_key=True),
-            "west: this release supports only one key; upgrade it first",
+            "west: the installed release supports only one key; upgrade distinv there first",
         ),
         (
             lambda: check_done(cluster(key(OLD, ("west",)), key(NEW)), "drop", OLD),
@@ -153,7 +153,7 @@ async def test_undone_key_step_is_reported_as_concurrent_change() -> None:
         await overtaken(before, after).use(NEW)
 
 
-def test_keys_in_use_merges_reports_from_different_times() -> None:
+def test_key_usage_is_merged_from_reports_made_at_different_times() -> None:
     """Only a client's last key counts, unless it just used two (as two clients on one host may)."""
 
     def reply(*keys: KeyInUse) -> StatusReply:

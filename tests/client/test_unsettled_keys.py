@@ -92,7 +92,7 @@ async def test_outcome_stays_unknown_until_a_retry_returns_a_receipt() -> None:
         assert not attempts._TABLE.keys
 
 
-async def test_unknown_outcome_outlives_client_and_affects_only_its_key() -> None:
+async def test_outcome_stays_unknown_in_a_new_client_but_only_for_the_same_key() -> None:
     async with stocked() as (cluster, _):
         async with cluster.client(timeout=1) as first:
             await first.put_item("TEA")
@@ -103,20 +103,20 @@ async def test_unknown_outcome_outlives_client_and_affects_only_its_key() -> Non
         assert isinstance(await failure(other), NoServer)
 
 
-async def test_failures_that_sent_nothing_stay_unavailable() -> None:
+async def test_repeated_failures_raise_unavailable_if_nothing_was_sent() -> None:
     async with stocked() as (cluster, _):
         assert [type(await failure(cluster)) for _ in range(2)] == [NoServer, NoServer]
     assert not attempts._TABLE.keys
 
 
-async def test_receipt_from_another_cluster_of_the_same_name_settles_nothing() -> None:
+async def test_receipt_from_another_cluster_leaves_the_outcome_unknown() -> None:
     async with stocked() as (cluster, till), stocked() as (_, staging):
         await lose(cluster, till)
         await ship(staging)
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
-async def test_cancelled_call_leaves_its_key_in_doubt() -> None:
+async def test_cancelled_call_has_an_unknown_outcome() -> None:
     async with stocked() as (cluster, till):
         cluster.cut(*cluster.servers)
         with anyio.move_on_after(0.01):
@@ -125,7 +125,7 @@ async def test_cancelled_call_leaves_its_key_in_doubt() -> None:
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
-async def test_call_in_flight_leaves_its_key_in_doubt() -> None:
+async def test_outcome_is_unknown_while_a_call_with_the_same_key_is_in_flight() -> None:
     async with stocked() as (cluster, _), anyio.create_task_group() as group:
         cluster.cut(*cluster.servers)
         async with cluster.client(timeout=30) as patient:
@@ -135,7 +135,7 @@ async def test_call_in_flight_leaves_its_key_in_doubt() -> None:
             assert (await patient.level("MUG")).on_hand == 9
 
 
-async def test_result_that_is_never_awaited_leaves_its_key_in_doubt() -> None:
+async def test_outcome_stays_unknown_if_the_result_is_never_awaited() -> None:
     async with stocked() as (cluster, till):
         await backend_of(till).begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
         await till.put_item("TEA")
@@ -144,7 +144,7 @@ async def test_result_that_is_never_awaited_leaves_its_key_in_doubt() -> None:
         assert isinstance(await failure(cluster), NoServer)
 
 
-async def test_key_is_settled_by_a_rejection_but_not_by_none_from_resolve() -> None:
+async def test_outcome_is_final_after_a_rejection_but_not_if_resolve_returns_none() -> None:
     async with stocked() as (cluster, till):
         await lose(cluster, till, 11)
         assert await till.resolve(KEY) is None
@@ -172,7 +172,7 @@ class Delay:
 
 
 @pytest.mark.parametrize("answer", ["none", "rejection"])
-async def test_delayed_attempt_is_not_applied_after_a_negative_result(answer: str) -> None:
+async def test_delayed_attempt_is_not_applied_once_reported_as_not_applied(answer: str) -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
         with pytest.raises(OutcomeUnknown):
@@ -198,7 +198,7 @@ async def test_concurrent_calls_with_one_key_all_get_the_rejection() -> None:
                 group.start_soon(rejected, client)
 
 
-async def test_rejection_is_not_final_while_key_is_in_flight_elsewhere() -> None:
+async def test_outcome_is_unknown_while_another_client_is_sending_the_same_key() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
         begun = await backend_of(till).begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 30)
@@ -209,7 +209,7 @@ async def test_rejection_is_not_final_while_key_is_in_flight_elsewhere() -> None
         assert (await backend_of(till).end(begun)).idempotency_key == KEY
 
 
-async def test_rejection_waits_until_call_in_flight_cannot_be_applied() -> None:
+async def test_rejection_is_reported_only_after_other_attempts_can_no_longer_apply() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
         begun = await backend_of(till).begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 2)
@@ -230,7 +230,7 @@ async def test_resolve_does_not_return_none_while_a_call_is_in_flight() -> None:
             await other.resolve(KEY)
 
 
-async def test_resolve_of_a_generated_key_stays_unknown_during_an_outage() -> None:
+async def test_resolving_a_generated_key_raises_outcome_unknown_in_an_outage() -> None:
     async with stocked() as (cluster, till), cluster.client(timeout=3) as other:
         cluster.cut(*cluster.servers)
         with pytest.raises(OutcomeUnknown) as unknown:
@@ -242,7 +242,7 @@ async def test_resolve_of_a_generated_key_stays_unknown_during_an_outage() -> No
         assert not attempts._TABLE.keys
 
 
-async def test_outcome_stays_unknown_if_replayed_reservation_cannot_be_read(
+async def test_outcome_is_unknown_if_a_retry_cannot_fetch_the_reservation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def no_server(*arguments: object, **options: object) -> None:
@@ -256,7 +256,7 @@ async def test_outcome_stays_unknown_if_replayed_reservation_cannot_be_read(
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
-async def test_key_stays_in_doubt_if_retry_fails_with_overloaded(
+async def test_outcome_stays_unknown_if_a_retry_fails_with_overloaded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def full(*arguments: object) -> int:
@@ -271,7 +271,9 @@ async def test_key_stays_in_doubt_if_retry_fails_with_overloaded(
 
 
 @pytest.mark.parametrize("kind", [PermissionDenied, VersionMismatch, NoServer, ConfigError])
-def test_every_failure_except_config_error_becomes_unknown(kind: type[DistinvError]) -> None:
+def test_failed_retry_raises_outcome_unknown_except_for_config_errors(
+    kind: type[DistinvError],
+) -> None:
     shop = Attempts("shop")
     shop.doubt(KEY)
     expected = ConfigError if kind is ConfigError else OutcomeUnknown
@@ -284,7 +286,7 @@ def test_unknown_outcome_message_never_says_not_applied() -> None:
     assert "Open a new client." in str(attempts.still_unknown(KEY, cause))
 
 
-def test_result_does_not_settle_an_overlapping_attempt() -> None:
+def test_rejection_leaves_the_outcome_of_a_concurrent_attempt_unknown() -> None:
     shop = Attempts("shop")
     first, second = shop.begin(KEY), shop.begin(KEY)
     shop.end(first, OutcomeUnknown())
@@ -293,7 +295,9 @@ def test_result_does_not_settle_an_overlapping_attempt() -> None:
     assert isinstance(shop.checked(KEY, NoServer()), OutcomeUnknown)
 
 
-def test_keys_beyond_the_limit_stay_in_doubt(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_outcomes_stay_unknown_when_the_key_table_overflows(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(attempts, "KEYS_MAX", 10)
     shop = Attempts("shop")
     in_flight = shop.begin("slow")

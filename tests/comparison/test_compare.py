@@ -69,7 +69,7 @@ def run(monkeypatch, run_in_virtual_time):
     return run
 
 
-def test_missing_or_failing_peer_is_skipped_with_reason(
+def test_comparison_skips_a_missing_or_failing_system_and_says_why(
     run, capsys: pytest.CaptureFixture[str]
 ) -> None:
     found = run(
@@ -123,7 +123,7 @@ def test_ratios_are_computed_per_round() -> None:
     assert row["latency_ms"] == [10]
 
 
-def test_go_callers_ignore_partially_written_line(tmp_path: Path) -> None:
+def test_partly_written_output_line_from_the_go_client_is_ignored(tmp_path: Path) -> None:
     output_path = tmp_path / "answers"
     output_path.write_bytes(b"1700000000000000 1500\n1700000000002000 500\n17000000")
     program: Any = SimpleNamespace(pid=1)

@@ -102,7 +102,9 @@ def test_every_workload_reports_rates_and_ratios(run, capsys: pytest.CaptureFixt
         ("forgets", f"{PLENTY} of {SKUS[0]} are on hand"),
     ],
 )
-def test_peer_that_fails_the_check_is_excluded(flaw: str, reason: str, run) -> None:
+def test_system_that_fails_the_order_check_is_excluded_from_the_comparison(
+    flaw: str, reason: str, run
+) -> None:
     found = run(Fake("distinv"), Fake("other", flaw))
     assert reason in found["orders"]["absent"]["other"]
     assert {row["peer"] for row in found["orders"]["rows"]} == {"distinv"}

@@ -54,7 +54,7 @@ def sample_results() -> dict[str, Any]:
     }
 
 
-def test_ratios_cover_only_measured_parts() -> None:
+def test_ratios_are_reported_only_for_benchmarks_that_ran() -> None:
     assert dict(ratios.measured(sample_results())) == {
         "Throughput: 10 % packet loss / no loss": {"median": 0.4, "min": 0.4, "max": 0.9}
     }
@@ -81,7 +81,7 @@ def test_report_without_matplotlib_says_how_to_install_it(
     assert not list(tmp_path.glob("*.svg"))
 
 
-def test_plot_option_redraws_identical_plots(
+def test_plot_option_reproduces_the_same_plots(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pytest.importorskip("matplotlib")

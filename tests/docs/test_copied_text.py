@@ -71,7 +71,7 @@ def signatures(nodes: Iterable[ast.stmt]) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("name", INTERFACE_MODULES)
-def test_plugins_page_shows_the_signatures_of_the_source(name: str) -> None:
+def test_plugins_page_shows_the_same_signatures_as_the_source_code(name: str) -> None:
     module = import_module(name)
     # The module may re-export classes that are defined elsewhere.
     exported = [vars(module).get(each) for each in vars(module).get("__all__", ())]

@@ -17,7 +17,7 @@ def names() -> list[str]:
     return sorted(found - {"distinv.keys"})  # This is a logger, not a module.
 
 
-def test_api_reference_lists_over_60_names() -> None:
+def test_api_reference_lists_more_than_60_names() -> None:
     assert len(names()) > 60
 
 

@@ -38,7 +38,7 @@ def test_quick_start_has_two_one_line_commands() -> None:
     assert test.endswith("-m pytest -n auto")
 
 
-def test_readme_commands_need_no_activated_environment_or_url() -> None:
+def test_readme_commands_work_without_a_url_or_activating_a_virtualenv() -> None:
     for command in commands(TEXT).values():
         first, *others = command.split(" && ")
         assert first == "python3 -m venv .venv"

@@ -26,7 +26,7 @@ MARKS = (
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_every_python_block_has_a_test_mark(page: Path) -> None:
+def test_every_python_block_in_the_docs_says_how_it_is_tested(page: Path) -> None:
     for block in blocks(page):
         assert block.mark.partition(" ")[0] in MARKS, str(block)
 

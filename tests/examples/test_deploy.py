@@ -75,7 +75,7 @@ def test_prometheus_accepts_alerts_and_dashboard_queries(tmp_path):
 
 
 @pytest.mark.anyio
-async def test_manual_alerts_and_dashboard_match_exported_metrics():
+async def test_docs_alerts_and_dashboard_all_match_the_exported_metrics():
     metrics = ServerMetrics()
     async with MemoryCluster(1, plugins=[metrics]) as shop, shop.client() as client:
         (route,) = [route for route in make_app(client).routes if route.path == "/metrics"]

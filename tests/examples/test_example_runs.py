@@ -111,7 +111,7 @@ def test_online_retail_rejects_orders_without_stock(
     assert report["references"] + report["refused"] == report["invoices"]
 
 
-def test_grow_and_shrink_keeps_voter_count_odd(
+def test_voter_count_stays_odd_as_the_cluster_grows_and_shrinks(
     run_example: RunExample, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grow_and_shrink, "trading", partial(grow_and_shrink.trading, pause_s=0.02))
@@ -123,7 +123,7 @@ def test_grow_and_shrink_keeps_voter_count_odd(
     assert len(report["servers"]) == 3
 
 
-def test_lost_majority_recovers_from_both_outages(
+def test_lost_majority_example_recovers_from_both_outages(
     run_example: RunExample, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(lost_majority, "LATE_S", 10)  # A busy machine must not fail the test.
@@ -139,7 +139,7 @@ def test_lost_majority_recovers_from_both_outages(
     assert len(report["servers"]) == 3
 
 
-def test_flash_sale_baskets_accounts_for_every_unit(run_example: RunExample) -> None:
+def test_flash_sale_with_baskets_accounts_for_every_unit(run_example: RunExample) -> None:
     report = run_example(
         *(flash_sale_baskets, "--terminals", 16, "--units", 6),
         *("--loss", 0.1, "--backend", "trio", "--servers", 1),
@@ -189,7 +189,7 @@ def test_nightly_import_completes_after_kill_and_rerun(
     assert report["from_the_killed_run"] + report["from_the_second_run"] == 5_000
 
 
-def test_two_clusters_with_same_name_raise_alarm_or_merge(run_example: RunExample) -> None:
+def test_two_clusters_with_the_same_name_either_warn_or_merge(run_example: RunExample) -> None:
     report = run_example(two_clusters)
     names = {f"{group}-{number}" for group in ("north", "south") for number in (1, 2, 3)}
     assert set(report["alarms"]) == names

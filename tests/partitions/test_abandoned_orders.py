@@ -74,15 +74,13 @@ async def record_queries(shop: PartitionedClient, sku: str) -> AsyncIterator[lis
     del backend.query
 
 
-def test_scan_interval_is_at_least_the_order_time_limit() -> None:
+def test_scans_for_abandoned_orders_are_at_least_one_order_timeout_apart() -> None:
     assert min(abandoned.SCAN_INTERVAL_S) * 1e6 >= TTL_US
 
 
 @pytest.mark.usefixtures("frequent_scans")
 @pytest.mark.parametrize(("sku", "expected"), [(A, UNSOLD), (C, SOLD)])
-async def test_abandoned_order_is_finished_by_sellers_but_not_readers(
-    sku: str, expected: object
-) -> None:
+async def test_only_clients_that_sell_finish_abandoned_orders(sku: str, expected: object) -> None:
     async with stocked() as (reader, clusters):
         await crash(clusters, sku, Fulfill)
         await anyio.sleep(3)
@@ -117,7 +115,7 @@ async def test_abandoned_order_is_finished_as_partitions_come_back() -> None:
         assert await stock(shop) == UNSOLD
 
 
-async def test_scan_skips_known_application_reservations() -> None:
+async def test_scan_skips_reservations_known_not_to_belong_to_an_order() -> None:
     async with stocked() as (shop, clusters):
         await shop.commit(await shop.reserve({B: 1}))
         orders = scanner(shop)

@@ -46,7 +46,7 @@ def respond_at_deadline(shop: PartitionedClient, sku: str, kind: type, *, lost: 
 
 
 @pytest.mark.parametrize("retry_decides", [True, False])
-async def test_order_succeeds_if_concurrent_retry_took_the_units(retry_decides: bool) -> None:
+async def test_order_succeeds_if_a_concurrent_retry_reserved_its_stock(retry_decides: bool) -> None:
     lines = {A: 1, B: 10}
     async with stocked() as (shop, _):
 
@@ -61,7 +61,7 @@ async def test_order_succeeds_if_concurrent_retry_took_the_units(retry_decides: 
         assert await stock(shop) == [(9, 9), (0, 0), (10, 10)]
 
 
-async def test_retry_of_sold_order_does_not_raise_unavailable() -> None:
+async def test_retrying_a_sold_order_never_raises_unavailable() -> None:
     async with stocked() as (shop, clusters):
         await shop.ship(ORDER, idempotency_key="k")
         cut(clusters[2])
@@ -72,7 +72,7 @@ async def test_retry_of_sold_order_does_not_raise_unavailable() -> None:
 
 
 @pytest.mark.parametrize("half_way", [True, False])
-async def test_retry_of_started_update_does_not_raise_unavailable(
+async def test_retrying_a_partly_or_fully_applied_update_never_raises_unavailable(
     half_way: bool,
 ) -> None:
     async with stocked() as (shop, clusters):
@@ -98,7 +98,7 @@ async def test_primary_reservation_is_released_if_the_response_is_lost() -> None
 
 
 @pytest.mark.parametrize("lost", [True, False])
-async def test_order_decided_at_the_deadline_is_completed(lost: bool) -> None:
+async def test_order_is_completed_if_it_is_sold_just_as_the_call_times_out(lost: bool) -> None:
     async with stocked() as (shop, _):
         respond_at_deadline(shop, A, Fulfill, lost=lost)
         assert not (await shop.ship(ORDER)).replayed

@@ -29,7 +29,7 @@ def test_invalid_partition_list_is_rejected(names: list[str]) -> None:
         PartitionedClient(names)
 
 
-async def test_different_layout_is_rejected_for_every_sku() -> None:
+async def test_client_with_the_wrong_partition_list_is_rejected_for_every_sku() -> None:
     async with memory_clusters(4) as (one, two, three, four):
         async with client_of([one, two]) as reader:
             assert not await reader.list_items()  # Reading does not record a layout.
@@ -61,7 +61,7 @@ async def test_only_one_of_two_concurrent_layouts_is_created() -> None:
     assert len(winners) == 1
 
 
-async def test_layout_check_keeps_command_order_while_a_partition_is_down() -> None:
+async def test_commands_stay_in_order_during_layout_check_if_a_partition_is_down() -> None:
     called = []
     async with stocked() as (_, clusters), client_of(clusters) as till:
 

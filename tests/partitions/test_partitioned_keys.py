@@ -36,7 +36,7 @@ async def test_order_retry_raises_outcome_unknown_until_it_succeeds() -> None:
             await shop.ship(ORDER, idempotency_key="k")
 
 
-async def test_receive_retry_with_generated_key_raises_outcome_unknown() -> None:
+async def test_retrying_receive_with_its_generated_key_raises_outcome_unknown() -> None:
     async with stocked() as (shop, clusters):
         before(shop, C, Receive, lambda: cut(clusters[2]))
         with pytest.raises(OutcomeUnknown) as unknown:

@@ -146,7 +146,7 @@ async def test_watch_resumes_from_every_token() -> None:
         assert (await take(watch, 1))[0].kind == "ship"
 
 
-async def test_watch_attributes_each_line_to_its_operation() -> None:
+async def test_watch_reports_which_operation_each_line_belongs_to() -> None:
     async with stocked() as (shop, _):
         watch = shop.watch(kinds=["receive"])
         await anext(watch)

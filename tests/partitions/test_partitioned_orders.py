@@ -46,7 +46,7 @@ async def test_unknown_outcome_in_one_partition_can_be_resolved() -> None:
         assert await shop.available(B) == 10 - sold
 
 
-async def test_client_with_till_credential_sells_order_with_key_once() -> None:
+async def test_order_is_sold_once_when_a_till_retries_with_the_same_key() -> None:
     key = new_key()
     credential = make_credential(key, make_claims("till", "till"))
     async with stocked(key=key) as (_, clusters), client_of(clusters, key=credential) as till:
@@ -66,7 +66,7 @@ async def test_client_with_till_credential_sells_order_with_key_once() -> None:
         assert await stock(till) == SOLD
 
 
-async def test_rejected_order_lists_all_shortages_and_leaves_key_unused() -> None:
+async def test_rejected_order_lists_all_shortages_and_does_not_use_up_its_key() -> None:
     async with stocked() as (shop, _):
         for short in ([A, C], [B, C], [C], [C]):
             with pytest.raises(InsufficientStock) as rejected:
@@ -95,7 +95,7 @@ async def test_order_aborted_by_finish_orders_starts_over(key: str | None) -> No
         assert await stock(shop) == SOLD
 
 
-async def test_finish_orders_completes_a_sale_decided_just_before_the_abort() -> None:
+async def test_finish_orders_completes_an_order_sold_just_before_it_would_abort() -> None:
     async with stocked() as (shop, _):
         before(shop, A, Fulfill, lambda: 1 / 0)  # The caller crashes before deciding.
         with pytest.raises(ZeroDivisionError):
@@ -140,7 +140,7 @@ async def test_cancelled_order_ends_its_reservations(kind: type, expected: objec
         assert await stock(shop) == expected
 
 
-async def test_key_reuse_in_a_secondary_partition_does_not_stop_the_sale() -> None:
+async def test_order_is_sold_even_if_its_key_was_reused_in_another_partition() -> None:
     async with stocked() as (shop, _):
         before(shop, C, Fulfill, lambda: shop.put_item(C, idempotency_key="k"))
         await shop.ship(ORDER, idempotency_key="k")
