@@ -69,7 +69,7 @@ def test_rerun_stops_at_a_batch_with_different_rows(shop: Shop) -> None:
     text = "sku,quantity\nA,12.00\nA,1\nB,1\nB,1\nB,1\n"
     report = shop.apply(text, "receive", import_id="night")
     assert report.applied == 0
-    assert "check the ledger" in report.errors[0].message
+    assert "Check the ledger" in report.errors[0].message
     assert shop.on_hand("A", "B") == [11, 12]
 
 

@@ -351,7 +351,7 @@ def test_import_rejects_suspicious_lines(
     [
         ("receive", "Artikelnummer;Menge (g)\nFLOUR;250\n", "cannot find the required columns"),
         ("set", "sku,Stock (min)\nMUG,3\n", "cannot find the required columns"),
-        ("set", "sku,main,Stock\nMUG,3,3\n", "'main' is named after a location, so column 'Stock'"),
+        ("set", "sku,main,Stock\nMUG,3,3\n", "'Stock' is ambiguous: .* column 'main' is named"),
         (
             "set",
             "SKU,On hand,Location ID\nMUG,2,back\n",
@@ -460,7 +460,7 @@ def test_in_units_option_selects_the_unit(
 def test_native_headings_default_to_smallest_units(goods: CheckedStore, tmp_path: Path) -> None:
     report = imported(goods, tmp_path, "sku,quantity\nFLOUR,25\n", "receive")
     assert stock(goods)["FLOUR"] == 25
-    assert "1 of 'FLOUR' is 0.001 kg" in report.notes[0]
+    assert "for 'FLOUR', 1 means 0.001 kg" in report.notes[0]
 
 
 @pytest.mark.parametrize(("mark", "quantity"), [(",", 1), (".", 1_250)])
