@@ -53,7 +53,7 @@ def test_import_without_catalogue_right_creates_nothing(
     path = write(tmp_path, "sku,on_hand,location", "MUG,3,south", "CUP,1,south", "MUG,2,west")
     report = store.import_file(path, kind="set", create=True)
     assert (report.applied, [error.line for error in report.errors]) == (0, [3, 4])
-    assert all("needs the right 'catalogue'" in error.message for error in report.errors)
+    assert all("needs the 'catalogue' right" in error.message for error in report.errors)
     assert len(store.list_items()) == 1
 
 
@@ -62,5 +62,5 @@ def test_import_checks_the_right_before_opening_the_file(
     store: InventoryStore, kind: str, tmp_path: Path
 ) -> None:
     backend_of(store).claims = make_claims("kim", "read")
-    with pytest.raises(PermissionDenied, match="needs the right"):
+    with pytest.raises(PermissionDenied, match=r"needs the '\w+' right"):
         store.import_file(tmp_path / "nowhere.csv", kind=kind)

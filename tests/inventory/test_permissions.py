@@ -83,7 +83,7 @@ def test_command_needs_its_right(right: str, call: Call[Any]) -> None:
     denial = shop.check_command_access(
         decode_command_untrusted(command), make_claims("till-7", others)
     )
-    assert f"till-7 may not do this: it needs the right {right!r}" in denial
+    assert f"till-7 may not do this: it needs the {right!r} right" in denial
     if right != "catalogue":
         assert (
             shop.check_command_access(
@@ -114,12 +114,12 @@ def test_stock_change_at_another_location_is_denied(call: Call[Any]) -> None:
 def test_query_needs_read_right_except_to_resolve_own_commands() -> None:
     shop, seller, reader = machine(), make_claims("a", "sell"), make_claims("b", "read")
     query = query_builders.get_item("MUG").encode()
-    assert "needs the right 'read'" in shop.check_query_access(query, seller)
+    assert "needs the 'read' right" in shop.check_query_access(query, seller)
     assert shop.check_query_access(query, reader) == ""
     assert shop.check_query_access(query_builders.resolve("my-key").encode(), seller) == ""
     (session,) = shop._sessions._sessions
     theirs = query_builders.resolve(session_key(session, 1)).encode()
-    assert "needs the right 'read'" in shop.check_query_access(theirs, seller)
+    assert "needs the 'read' right" in shop.check_query_access(theirs, seller)
     assert shop.check_query_access(theirs, make_claims("till", "sell")) == "", (
         "the session's owner may resolve it"
     )

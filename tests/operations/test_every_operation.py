@@ -98,7 +98,7 @@ def test_command_needs_exactly_its_declared_right(name):
             denial = store.machine.check_command_access(
                 Command((operation,)), make_claims("till", others)
             )
-            assert f"it needs the right {operation.right!r}" in denial
+            assert f"it needs the {operation.right!r} right" in denial
             claims = make_claims("till", operation.right)
             assert store.machine.check_command_access(Command((operation,)), claims) == ""
 

@@ -352,8 +352,8 @@ def test_credential_commands_work_across_hosts(
             assert (await run("ship", "MUG=2", *seller))[0] == 0
             assert "till-7 may read, sell" in (await run("whoami", *seller))[1]
             for words, answer in (
-                (("receive", "MUG=1"), "needs the right 'receive'"),
-                (("remove", "server-1", "--yes"), "needs the right 'operate'"),
+                (("receive", "MUG=1"), "needs the 'receive' right"),
+                (("remove", "server-1", "--yes"), "needs the 'operate' right"),
                 (("ship", "MUG=1", "--actor", "boss"), "used with the name 'boss'"),
                 (("serve", "--data", str(tmp_path / "x")), "but the cluster key"),
             ):

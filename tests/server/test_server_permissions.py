@@ -125,7 +125,7 @@ def test_forbidden_command_does_not_reach_the_log() -> None:
     denied = shop.ask(TILL, session, 1, RECEIVE)
     assert isinstance(denied, RequestNotAppended)
     assert denied.reason == "permission_denied"
-    assert "needs the right 'receive'" in denied.detail
+    assert "needs the 'receive' right" in denied.detail
     assert len(shop.ask(TILL, session, 1, b"")) == 1, "a cancellation can use the number"
     assert shop.ask(TILL, session, 2, SHIP) == [SessionCommand(session, 2, 1, SHIP)]
 
@@ -335,7 +335,7 @@ def test_admin_requests_require_the_operate_right() -> None:
     for what in ("transfer", "remove", "revoke", "revoked"):
         denied = shop.admin_request(TILL, what, "boss")
         assert denied.reason == "permission_denied"
-        assert "needs the right 'operate'" in denied.detail
+        assert "needs the 'operate' right" in denied.detail
     assert decode_claims(shop.admin_request(TILL, "whoami").result) == SELLER
     assert shop.admin_request(BOSS, "whoami") == Answer(5, b"")
     shop.connect(THIEF, make_claims("operator", "operate"))
