@@ -29,7 +29,7 @@ _RIGHT_BIT = {kind: bit_of(kind.right) for kind in OPERATION_SINCE}
 
 
 def check_right(command: Command, claims: Claims) -> str:
-    """Return a message naming a right that the credential lacks for a command, or "" if none."""
+    """Return an error message if the credential lacks a right that the command needs, else ""."""
     for operation in command.operations:
         if not claims.rights & _RIGHT_BIT[type(operation)]:
             return claims.lacks(operation.right)
@@ -50,15 +50,14 @@ def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) 
 
 
 def _wrong_location(claims: Claims, location: str | None, can_be_named: bool) -> str:
-    wrong = "the given id or seq does not exist yet" if location is None else f"not at {location}"
+    unknown = "and the command refers to an id or seq that does not exist yet"
+    wrong = unknown if location is None else f"not at {location}"
     hint = "; specify the location" if location == MAIN and can_be_named else ""
-    return (
-        f"{claims.name} may change stock at {', '.join(claims.locations)} only, and {wrong}{hint}"
-    )
+    return f"{claims.name} may change stock only at {', '.join(claims.locations)}, {wrong}{hint}"
 
 
 def check_read(query: Query, claims: Claims, session_name: Callable[[int], str | None]) -> str:
-    """Return a message naming the right that the credential lacks for a query, or "" if none.
+    """Return an error message if the credential lacks the right that the query needs, else "".
 
     A client may always query the outcome of its own commands.
     """
@@ -73,10 +72,10 @@ def check_read(query: Query, claims: Claims, session_name: Callable[[int], str |
 
 
 def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]:
-    """Return the locations at which the target's stock would change.
+    """Return the locations where an operation on `target` would change stock.
 
-    None stands for an id or seq that has not been issued yet. By the time the command is applied,
-    that number could refer to any location.
+    The result contains None if the target refers to an id or seq that does not exist yet. That id
+    or seq could belong to any location by the time the command is applied.
     """
     match target:
         case Stock() | NewStocktake():

@@ -1,9 +1,12 @@
 """The `applied` file in a data directory, which names the last log entry that the server applied.
 
-The store file lags by one open transaction, and the journal does not record the commit index. The
-server therefore overwrites this file before it replies, so that other processes can tell how much
-of the journal is part of its state, even if it hangs or was killed. The file is never synced. After
-a power failure it may name an earlier entry, but never an uncommitted one.
+Other processes cannot get this information elsewhere. The store file lacks the changes of the open
+transaction, and the journal does not record which entries are committed. The server updates the
+`applied` file before it replies to clients, so the file is accurate even if the server hangs or is
+killed.
+
+The file is never synced. After a power failure it may name an earlier entry, but never an
+uncommitted entry.
 """
 
 from __future__ import annotations
@@ -25,7 +28,10 @@ if sys.platform != "win32":
 APPLIED_FILE = "applied"
 _FORMAT = struct.Struct(f">Q{HASH_BYTES}sI")
 _TRIES = 3
-"""Number of read attempts. A read can overlap a write, which the checksum detects."""
+"""Maximum number of attempts to read the file.
+
+A read is retried if a concurrent write makes the checksum fail.
+"""
 
 
 class Mark(NamedTuple):
@@ -34,10 +40,13 @@ class Mark(NamedTuple):
 
 
 class AppliedFile:
-    """Writer of the `applied` file. Its shared lock tells readers that the file is current."""
+    """Writes the `applied` file.
+
+    The writer holds a shared lock on the file, so readers can tell that a server is updating it.
+    """
 
     def __init__(self, data_dir: Path, mark: Mark) -> None:
-        """Open the file and write `mark`. Raises StorageError."""
+        """Open the file, and record `mark` as the last applied entry. Raises StorageError."""
         self._path = data_dir / APPLIED_FILE
         self._index = -1
         try:
@@ -55,9 +64,10 @@ class AppliedFile:
             fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
     def advance(self, index: int, entry_hash: bytes) -> None:
-        """Record an applied entry. Raises StorageError.
+        """Record that an entry has been applied. Raises StorageError.
 
-        The index never decreases, although a restarted server applies some entries again.
+        The recorded index never decreases, even when a restarted server applies earlier entries
+        again.
         """
         if index > self._index:
             try:

@@ -1,12 +1,13 @@
-"""Archives of a server's earlier data, which are kept in its data directory and never deleted.
+"""Archives of a server's earlier data. They stay in the data directory and are never deleted.
 
-`dissolved-<cluster id>/` holds the server's data from a dissolved cluster, including the journal
-with its final entry. `outdated-<server id>/` holds a state that the disk was rolled back to. In
-both, the file `successor` names the cluster that the server joins next.
+`dissolved-<cluster id>/` holds the server's data from a dissolved cluster, including the complete
+journal. `outdated-<server id>/` holds the outdated data that the server found after its disk was
+rolled back. Each archive has a file `successor`, which names the cluster that the server joins
+next.
 
-A crash during archiving leaves `dissolving-…/` or `outdating-…/`. No new data exists at that point,
-and the next process to open the directory finishes the move first. If there is no such folder,
-nothing has been moved.
+A crash during archiving leaves a folder named `dissolving-…/` or `outdating-…/`. The server has
+written no new data at that point. The next process that opens the data directory finishes the
+archiving. If there is no such folder, no files have been moved.
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ def _free_name(data_dir: Path, name: str) -> Path:
 
 
 def put_back_us(data_dir: Path) -> int:
-    """Return the time of the latest archive of a rolled-back state, or 0 if there is none."""
+    """Return when the server last archived its data because of a disk rollback, or 0 if never."""
     latest_ns = 0
     try:
         for name in os.listdir(data_dir):

@@ -30,7 +30,7 @@ _POLL_S = 0.02
 class Backlog:
     entries: tuple[Entry, ...] = ()
     warning: str = ""
-    """Reason why acknowledged commands may be missing even after applying these entries."""
+    """Warning that explains why some acknowledged commands may be missing, or "" if none are."""
 
     def apply_to(self, copy: Path) -> None:
         """Apply the entries to a copy of the store. Raises StorageError.
@@ -48,9 +48,10 @@ class Backlog:
 
 
 def read_backlog(data_dir: Path) -> Backlog:
-    """Return the entries that the server has applied but the store file does not contain yet.
+    """Return the applied log entries that are not yet in the store file.
 
-    Raises StorageError if they cannot be read. If they are lost, the result has a warning instead.
+    Raises StorageError if the entries cannot be read. If the entries are permanently lost, the
+    result contains a warning and no error is raised.
     """
     store = data_dir / STORE_FILE
     running, mark = has_writer(data_dir), read_mark(data_dir)
@@ -66,8 +67,8 @@ def read_backlog(data_dir: Path) -> Backlog:
     reason = f" ({tail.error})" if tail.error else ""
     if marked is None:
         lacking = (
-            f"the server has applied log entry {applied}, but its store ends at {state.index} and "
-            f"the rest cannot be read from the journal{reason}"
+            f"the server has applied log entry {applied}, but the store ends at entry "
+            f"{state.index}, and the remaining entries cannot be read from the journal{reason}"
         )
         if running or isinstance(tail.error, PermissionError):
             raise StorageError(f"{data_dir}: {lacking}. Try again as the user that runs the server")
@@ -79,9 +80,9 @@ def read_backlog(data_dir: Path) -> Backlog:
     warning = ""
     if unknown:
         warning = (
-            f"the last journal entries with commands ({unknown}) are omitted, because this "
-            "directory does not show whether they were committed. They may have been "
-            "acknowledged; use a running server of this release if you can, or see `distinv "
+            f"the last journal entries ({unknown}) are omitted, because this directory does not "
+            "show whether they were committed. Their commands may have been acknowledged to "
+            "clients. If possible, use a running server of this release; otherwise see `distinv "
             "recover`"
         )
     elif tail.error:
@@ -90,7 +91,10 @@ def read_backlog(data_dir: Path) -> Backlog:
 
 
 def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | None:
-    """Return how many tail entries the server has applied, or None if some are missing."""
+    """Return how many of the journal entries in `tail` the server has applied.
+
+    Return None if `tail` lacks an entry that the server has applied.
+    """
     if mark is None or mark.index <= state.index:
         return 0
     count = mark.index - state.index
@@ -99,7 +103,7 @@ def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | Non
 
 
 def _count_committed(tail: Tail, state: StoreState, marked: int) -> int:
-    """Return how many tail entries are known to be committed.
+    """Return how many of the journal entries in `tail` are known to be committed.
 
     With a shared log or a single voter, an entry is committed as soon as it is in the journal.
     """

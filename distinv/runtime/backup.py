@@ -44,7 +44,10 @@ from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.files import Files
 
 _TRIES = 3
-"""Number of attempts to copy the store. A few suffice, as snapshot installs are minutes apart."""
+"""Maximum number of attempts to copy the store.
+
+An attempt fails if the server installs a snapshot, which happens at most every few minutes.
+"""
 _NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP)
 """Error numbers that mean that hard links are unsupported or forbidden."""
 
@@ -92,9 +95,9 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
 
 
 def _copy(store: Path, path: Path) -> None:
-    """Copy the store, and retry if the server replaces it with a snapshot in the meantime.
+    """Copy the store. Retry if the server installs a snapshot during the copy.
 
-    Such a copy could be the old file without its WAL, or only part of it.
+    Without the retry, the copy could be incomplete or lack the data in the write-ahead log.
     """
     for _ in range(_TRIES):
         before = store.stat().st_ino

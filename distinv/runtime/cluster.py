@@ -125,9 +125,9 @@ class Cluster:
             raise ConfigError(f"expect must be between 1 and {limits.servers_max}, got {expect}")
         if advertise is not None and log is None:
             raise ConfigError(
-                "--advertise (advertise=) requires a shared log (--log). Without one, servers "
-                "share the addresses from which they receive each other's traffic, so list the "
-                "published addresses in --servers, for both servers and clients"
+                "--advertise (advertise=) requires a shared log (--log). Without a shared log, "
+                "servers learn each other's addresses from incoming traffic. Instead, pass the "
+                "published addresses in --servers to every server and client"
             )
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
@@ -289,10 +289,10 @@ class Cluster:
                 "and keeps its vote."
             )
         raise OutcomeUnknown(
-            "The leader did not confirm the request to leave in time. This server may have lost "
-            "its vote or may still lose it, in which case it stops automatically. You can "
-            "safely leave again, or check the voters with `distinv status`; `distinv promote` "
-            "restores the vote."
+            "The request to leave the cluster timed out before the leader confirmed it. The "
+            "request may still take effect; this server then loses its vote and stops "
+            "automatically. It is safe to try again. Use `distinv status` to check the voters, "
+            "and `distinv promote` to restore the vote."
         )
 
     async def transfer_leadership(self, target: str | NodeId | None = None) -> bool:
@@ -399,7 +399,10 @@ class Cluster:
             raise failure
 
     async def _transfer_leadership(self, target: NodeId | None) -> bool:
-        """Transfer leadership and wait for the new leader, which may need this server's promise."""
+        """Transfer leadership, and wait until the new leader is elected.
+
+        This server must keep running until then, because the new leader may need its vote.
+        """
         driver, node = self._require_driver(), self._engine.node
         driver.transfer(target)
 

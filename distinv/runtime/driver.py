@@ -1,12 +1,14 @@
-"""The server loop, which drives the engine in turns (docs/architecture.md).
+"""The server loop, which drives the engine in iterations called turns (docs/architecture.md).
 
-A turn processes pending input (completed writes, probe results, a bounded number of datagrams and
-expired timers) and ends the engine's turn. It passes the write to the storage thread and the
-datagrams to the transport. It then applies committed entries within a time budget, sending replies
-as it goes. This gives group commit and datagram batching.
+A turn has three steps. First, it feeds pending input to the engine: completed writes, probe
+results, a bounded number of datagrams and expired timers. Second, it collects the engine's output,
+and passes the disk write to the storage thread and the datagrams to the transport. Third, it
+applies committed entries for a limited time and sends the replies. Disk writes and datagrams are
+therefore batched.
 
-Any task that has work runs the turn: a transport reader, the reader of storage completions or the
-timer task. A turn never awaits, so all access to the engine happens between two awaits.
+Whichever task has new input runs the turn. This can be a transport reader, the task that receives
+storage completions, or the timer task. A turn never awaits, so no other task can access the engine
+during a turn.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ _CLOCK_US = 10_000
 _TICK_S = 1.0
 """Interval between `Tick` events and between measurements of free disk space."""
 _FOREVER_US = 3_600 * SECOND
-"""Delay that means "no deadline". The code that sets it must wake the loop later."""
+"""Delay to use when there is no deadline. Code that uses this delay must wake the loop itself."""
 
 
 def calendar_us() -> int:
@@ -119,11 +121,15 @@ class Driver:
         self._log_worker = None if log is None else LogWorker(log, engine.node, snapshots, self)
         self._tasks: TaskGroup | None = None
         self._status_before: StatusReply | None = None
-        """The last status, kept while the engine is being replaced. No turns run meanwhile."""
+        """The last status, which is reported while the engine is being replaced and the loop is
+        paused.
+        """
         self._installing = False
         """Whether a received snapshot is being verified or installed."""
         self._jobs = 0
-        """Number of scheduled or running jobs. The store file cannot be replaced until it is 0."""
+        """Number of scheduled or running jobs. The store file cannot be replaced while any job
+        remains.
+        """
         self._unflushed = 0
         """Number of entries applied in the store's current transaction."""
         self._flush_at: int | None = None
@@ -232,7 +238,9 @@ class Driver:
         self.wake()
 
     async def sign_off(self) -> None:
-        """Deregister from a shared log's server list, and reply to the commands in flight."""
+        """Remove this server from the shared log's list of servers, and reply to pending
+        commands.
+        """
         worker, node, timing = self._log_worker, self.engine.node, self._timing
         if worker is None or self.failure is not None or not node.hears_quorum():
             return
@@ -421,10 +429,11 @@ class Driver:
             self._take_turn()  # Send any remaining output.
 
     def _take_turn(self) -> None:
-        """Run one turn, without awaiting anything.
+        """Run one iteration of the server loop, without awaiting anything.
 
-        Responses and writes go out before entries are applied, so that the disk and the other
-        servers work in parallel. No turn runs after a failure, because the store may be closed.
+        Responses and disk writes are sent before entries are applied, so that the disk and the
+        other servers can work in parallel. After a failure this method does nothing, because the
+        store may be closed.
         """
         if self._status_before is not None or self.failure is not None:
             return
@@ -488,7 +497,10 @@ class Driver:
             self.engine.persisted(write_id, now)
 
     def _answer_and_write(self, now: int) -> None:
-        """End the engine's turn, and end a second turn if the disk write completes quickly."""
+        """Send the engine's output and submit its disk write.
+
+        If the write completes quickly, also send the output that results from it.
+        """
         engine, committed = self.engine, self._committed
         turn = engine.end_turn(now)
         if turn.write is None:
@@ -593,6 +605,7 @@ def _reset_message(reason: ResetReason) -> str:
             f"cluster {reason.cluster_id:016x} is dissolved; archiving its data and starting over"
         )
     return (
-        f"archiving the rolled-back state as outdated-{reason.node:016x} in the data directory, "
-        "and rejoining the cluster as a new server"
+        "this server's data was rolled back to an earlier state; archiving it as "
+        f"outdated-{reason.node:016x} in the data directory, and rejoining the cluster as a new "
+        "server"
     )

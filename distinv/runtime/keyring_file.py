@@ -76,19 +76,22 @@ def open_keyring(data_dir: Path, given: bytes, log: Callable[[str], None]) -> Ke
     if own in kept.dropped:
         present = KeySeal(kept.keys[0]).key_print
         log(
-            f"this server was started with the dropped cluster key {own.hex()}; using "
-            f"{present.hex()} instead. Configure the new key, or delete {kept.path} on every "
-            "server to return to the old key"
+            f"this server was started with the dropped cluster key {own.hex()}, and is using the "
+            f"current key {present.hex()} instead. Update its configuration. To go back to the "
+            f"dropped key, delete {kept.path} on every server"
         )
     elif given not in kept.keys:
         # Do not save this key, because the next start may use the right key again.
-        log(f"the cluster key {own.hex()} is not in the saved keyring; using only this key")
+        log(
+            f"the configured cluster key {own.hex()} is not in the saved keyring, so the keyring "
+            "is ignored"
+        )
         kept.keys = [given]
     if len(kept.keys) > 1:
         having = ", ".join([KeySeal(key).key_print.hex() for key in kept.keys])
         log(
-            f"a cluster key rotation is unfinished: this server accepts {having} and encrypts "
-            "with the first. Finish it with `distinv key`, or stop all servers and delete "
-            f"{kept.path} on each"
+            f"a cluster key rotation is unfinished: this server accepts the keys {having} and "
+            "encrypts with the first key. Finish the rotation with `distinv key`, or stop all "
+            f"servers and delete {kept.path} on each server"
         )
     return Keyring(kept.keys, kept.keep)

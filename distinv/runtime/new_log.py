@@ -52,8 +52,8 @@ async def restore_to_log(
     header = records.Header(name_for(path, cluster_name), random_id(), restored=True)
     chosen = Plugins(plugins).log(log, header.cluster_name)
     taken = ConfigError(
-        f"{chosen.label} already exists and was not changed; append #NEW-NAME to the URL, both "
-        "here and for the servers"
+        f"{chosen.label} already exists and was not changed; to create a new log, append "
+        "#NEW-NAME to the URL, and start the servers with the same URL"
     )
     async with aclosing(await chosen.open()) as opened:
         if await opened.get(records.HEADER) is not None:

@@ -70,10 +70,13 @@ class Tick:
     """The server's state, sent once a second and whenever the leader changes."""
 
     role: str
-    """One of leader, follower, learner, candidate or blank; on a shared log, relay or waiting."""
+    """The server's role: "leader", "follower", "learner", "candidate" or "blank".
+
+    A server that uses a shared log has the role "relay" or "waiting".
+    """
     term: int
     has_leader: bool
-    """Whether the server follows a leader or is itself a serving leader."""
+    """Whether the server follows a leader, or is the leader and is ready to serve clients."""
     progress: Progress
     lag: int
     """Number of log entries that are known to be committed but are not yet applied here."""
@@ -108,7 +111,7 @@ class CommandAnswered:
     kind: str
     """The operation, such as ship, receive or put_item, or `execute` for a mix of operations."""
     outcome: str
-    """Either accepted, replayed, or the `code` of the rejection."""
+    """The string "accepted" or "replayed", or the error `code` if the command was rejected."""
     seq: int
     index: int
     """Index of the log entry that contains the command."""

@@ -1,8 +1,8 @@
-"""Transfer files that root creates in a data directory to the user that runs the server.
+"""Ownership of the files that root creates in a data directory.
 
-Otherwise the server could not open them. systemd does not fix ownership inside a `StateDirectory`
-that itself has the right owner. The transfer is best effort, because some file systems and
-containers do not let root change owners.
+These files must belong to the user that runs the server, or the server cannot open them. systemd
+does not fix their ownership if the `StateDirectory` itself already has the right owner. Errors are
+ignored, because some file systems and containers do not let root change owners.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _SERVER_FILES = re.compile(
 
 
 def inherit_owner(data_dir: Path) -> None:
-    """Give the server's files to the owner of `data_dir`. Unrelated files are left alone."""
+    """Make the owner of `data_dir` own the server's files. Other files are not changed."""
     with suppress(OSError):
         for path in data_dir.iterdir():
             if _SERVER_FILES.fullmatch(path.name):
@@ -27,9 +27,10 @@ def inherit_owner(data_dir: Path) -> None:
 
 
 def give(path: Path, *, like: Path) -> None:
-    """If running as root, give root's files at and below `path` to the owner of `like`.
+    """Make the owner of `like` own every file under `path` that root currently owns.
 
-    Nothing happens if `like` is a shared directory such as /tmp.
+    Nothing happens unless the process runs as root. Nothing happens either if `like` is a shared
+    directory such as /tmp.
     """
     with suppress(OSError):
         owner = like.stat()

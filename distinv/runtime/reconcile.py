@@ -1,10 +1,12 @@
-"""The startup check that the store and the journal agree, made before the server sends anything.
+"""Startup check that the store and the journal agree. It runs before the server sends anything.
 
-Invariant: the store's position lies between the journal's base and its end, and both have the same
-entry at that position. Only one crash breaks this invariant: after a snapshot has replaced the
-store but before the journal's new base is written. The snapshot's head is kept until that base is
-durable, which distinguishes this case from a truncated journal. Everything in such a store is
-committed, so the journal restarts at the store's position and keeps its promise.
+The store's log position must lie between the start and the end of the journal. The store and the
+journal must also have the same entry at that position.
+
+There is one exception. A server can crash after it installs a snapshot, but before it records the
+journal's new start. The snapshot's header stays on disk until that record is durable, so this case
+can be told apart from a truncated journal. Everything in a snapshot is committed, so the journal
+restarts at the store's position. The server's election promise is preserved.
 """
 
 from __future__ import annotations
@@ -26,18 +28,20 @@ _ADVICE = (
 def reconcile(
     machine: StateMachine, recovered: Recovered, installed: SnapshotHead | None, where: object
 ) -> tuple[Recovered, BaseRecord | None]:
-    """Return the state to start from, and a base record to write to the journal first, if any.
+    """Check that the store and the journal agree, and return the state to start from.
 
-    `installed` is the head of the snapshot whose installation was last started. If the store comes
-    from an earlier version and lacks the voter set, the set is added. If the store and the journal
-    conflict, this raises StorageError with a message that starts with `where`.
+    The second result is a `BaseRecord` that the caller must write to the journal before starting,
+    or None. `installed` identifies the last snapshot that the server began to install. If an
+    earlier version wrote the store without a voter set, this function adds the voter set.
+
+    Raises StorageError if the store and the journal conflict. The message starts with `where`.
     """
     position = machine.position
     base = recovered.base.position.index if recovered.base is not None else 0
     if position.index < base:
         raise StorageError(
-            f"{where}: the store is at log entry {position.index}, but the journal begins after "
-            f"{base}, so the store is older than the journal. {_ADVICE}."
+            f"{where}: the store is older than the journal. The store ends at log entry "
+            f"{position.index}, but the journal begins after entry {base}. {_ADVICE}."
         )
     if position.index == 0:
         return recovered, None
@@ -62,7 +66,10 @@ def reconcile(
 
 
 def hash_at(recovered: Recovered, index: int) -> bytes | None:
-    """Return the hash of an entry at or above the base, or None past the journal's end."""
+    """Return the hash of the journal entry at `index`, or None if the journal ends before it.
+
+    `index` must not lie in the compacted part of the journal, except for its last entry.
+    """
     base = recovered.base
     if base is not None and index == base.position.index:
         return base.position.hash

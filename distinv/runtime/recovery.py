@@ -46,7 +46,7 @@ _WHOLE = "whole"
 """Name of the new directory inside the recovery folder, once it is complete and durable."""
 _JOURNAL = "journal"
 _NEEDED = (STORE_FILE, f"{STORE_FILE}-wal", HEAD_FILE)
-"""Files that recovery needs besides the journal. It skips archives and outgoing snapshots."""
+"""Files that recovery needs besides the journal. Archives and outgoing snapshots are not needed."""
 
 
 class _Stage(Enum):
@@ -105,7 +105,7 @@ def recover(data_dir: Path) -> BackupInfo:
             if old_dir.exists():
                 raise ConfigError(
                     f"{old_dir} already exists, so {data_dir} has been recovered before. To "
-                    "recover it again, move the old copy away first"
+                    f"recover it again, move {old_dir} elsewhere first"
                 )
             store_in(data_dir)
             # Hold the lock to the end, to keep out a server that has already passed its startup
@@ -131,8 +131,9 @@ def _move_old_dir(data_dir: Path) -> None:
             shutil.rmtree(_folder(data_dir), ignore_errors=True)
         if error.errno == errno.EBUSY:  # This happens with a bind mount.
             raise ConfigError(
-                f"{data_dir} cannot be renamed ({error.strerror}) and is probably a mount point; "
-                "use a subdirectory, and first copy any existing server files into it"
+                f"{data_dir} cannot be renamed ({error.strerror}), probably because it is a "
+                "mount point; use a subdirectory as the data directory, and copy any existing "
+                "server files there first"
             ) from error
         raise
     sync_directory(data_dir.parent)
@@ -145,9 +146,10 @@ def _put_in_place(data_dir: Path) -> None:
 
 
 def _remove_stray_dir(data_dir: Path) -> None:
-    """Remove a `data_dir` that was recreated during the swap and contains only a lock file.
+    """Remove `data_dir` if it was recreated during the recovery and contains only a lock file.
 
-    Any other file means that a server started there with no data, which raises ConfigError.
+    Raises ConfigError if it contains other files, because a server must then have started there
+    without the recovered data.
     """
     if not data_dir.exists():
         return
@@ -157,9 +159,9 @@ def _remove_stray_dir(data_dir: Path) -> None:
             data_dir.rmdir()
         return
     raise ConfigError(
-        f"a server was started on {data_dir} during an interrupted recovery, and began with no "
-        "data; stop it, move that directory away, and run the command again. The recovered data "
-        f"is safe in {_folder(data_dir)}; leave it there"
+        f"a server was started on {data_dir} before the recovery had finished, so that server "
+        f"has none of the old data. Stop the server, move {data_dir} elsewhere, and run the "
+        f"command again. Do not touch {_folder(data_dir)}, which holds the recovered data"
     )
 
 
@@ -186,10 +188,7 @@ def inspect(data_dir: Path) -> BackupInfo:
 def _log_of(data_dir: Path) -> JournalState:
     """Read the journal without modifying it. Raises StorageError."""
     if not (data_dir / _JOURNAL).is_dir():
-        raise StorageError(
-            f"{data_dir} has a store but no journal, so the contents of its log are unknown. "
-            f"{_advice(data_dir)}"
-        )
+        raise StorageError(f"{data_dir} has a store but no journal. {_advice(data_dir)}")
     try:
         return scan(Files(), data_dir / _JOURNAL).state
     except CorruptLog as error:
@@ -266,7 +265,7 @@ def _copy_needed(data_dir: Path, copy: Path) -> None:
 
 
 def _apply_everything(copy: Path, data_dir: Path) -> None:
-    """Apply the rest of the log to the store in `copy`, which is a copy of `data_dir`."""
+    """Apply all remaining journal entries to the store in `copy`, a copy of `data_dir`."""
     with closing(journal_storage(StorageContext(copy))) as storage:
         recovered = storage.recover()
         with closing(StateMachine(str(copy / STORE_FILE))) as machine:

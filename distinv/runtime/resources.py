@@ -71,11 +71,16 @@ class KeepsStore:
     _store: Snapshot | None = None
 
     def keep_store(self, machine: StateMachine) -> None:
-        """Keep a snapshot of `machine`. Raises StorageError if it is closed or has no voters."""
+        """Save a snapshot of `machine`.
+
+        Raises StorageError if the machine is closed or does not know its voters.
+        """
         self._store = machine.snapshot_writer(Path())()
 
     def open_store(self, snapshots: Snapshots) -> StateMachine | None:
-        """Install the kept snapshot, if any, as if it had come from another server."""
+        """Install the snapshot that `keep_store` saved, if any, as if another server had sent
+        it.
+        """
         if self._store is None:
             return None
         head = self._store.head
@@ -92,10 +97,12 @@ class Resources:
     """Whether the storage is in memory and never blocks."""
     recovered: Recovered
     machine: StateMachine
-    """The state machine as first opened. The engine may later replace it with a snapshot."""
+    """The state machine that was opened at startup. Installing a snapshot creates a different
+    one.
+    """
     snapshots: Snapshots
     remembered: tuple[Dissolved, ...]
-    """The dissolved clusters that this server belonged to."""
+    """The dissolved clusters that this server used to belong to."""
     keyring: Keyring | None
     """The cluster keys, or None if the server has no key."""
     applied: AppliedFile | None = None
@@ -178,8 +185,8 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
 def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -> AppliedFile:
     """Open the `applied` file.
 
-    If a killed server recorded an entry there that is ahead of the store, keep that record as long
-    as the journal contains the entry.
+    After a server was killed, the file may name a log entry that the store does not contain yet.
+    The file keeps naming that entry if the entry is still in the journal.
     """
     mark, position = read_mark(data_dir), machine.position
     if mark is None or mark.index <= position.index or hash_at(recovered, mark.index) != mark.hash:
@@ -203,8 +210,8 @@ async def archive_and_reopen(plan: Plan, resources: Resources, reason: ResetReas
     if opened.recovered.node is not None:
         opened.close()
         raise StorageError(
-            f"{plan.data_dir}: the storage still returns the archived state, because it keeps "
-            "data outside the data directory"
+            f"{plan.data_dir} was archived, but the storage still returns the old state, because "
+            "the storage keeps data outside this directory"
         )
     opened.keyring = resources.keyring
     if opened.inline:

@@ -80,8 +80,8 @@ def store_in(data_dir: Path) -> Path:
     store = data_dir / STORE_FILE
     if is_unfinished(data_dir):
         raise ConfigError(
-            f"{data_dir} belonged to a dissolved cluster, and a crash interrupted its archiving; "
-            "start the server once to finish it"
+            f"a crash interrupted the archiving of a dissolved cluster's data in {data_dir}; "
+            "start the server once to finish the archiving"
         )
     if is_half_replaced(store):
         raise ConfigError(
@@ -139,9 +139,9 @@ def create_data_dir(
     *,
     keep_numbers: bool = False,
 ) -> BackupInfo:
-    """Create a data directory with a copy of `store` and a journal that starts after it.
+    """Create a data directory that contains a copy of `store` and a matching journal.
 
-    Everything is synced to disk except the directory's entry in its parent.
+    The contents are synced to disk, but the parent directory is not.
     """
     name, node = name_for(store, cluster_name), random_id()
     voters = VoterSet(name, ClusterId(random_id()), (Voter(node, server_name),))
@@ -202,9 +202,10 @@ def _copy_store(store: Path, target: Path) -> None:
 
 
 def keep_owner(old: Path, made: Path) -> None:
-    """Copy the ownership and permissions of `old` to `made`, since the command often runs as root.
+    """Give the directory `made` the same owner and permissions as the directory `old`.
 
-    No file becomes more permissive than the old file of the same name or than the old store.
+    This is needed because the command often runs as root. A new file never gets wider permissions
+    than the file it replaces, or than the old store file.
     """
     owner, store = old.stat(), old / STORE_FILE
     of_files = store.stat().st_mode if store.exists() else 0o777

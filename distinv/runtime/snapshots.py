@@ -38,7 +38,7 @@ STORE_FILE = "store.sqlite3"
 HEAD_FILE = "incoming.head"
 _INCOMING = "incoming.sqlite3"
 _MADE = re.compile(r"snapshot-\d+\.sqlite3(\.part)?(-\w+)?")
-"""Matches only generated snapshot names, so that an operator's own copies are not deleted."""
+"""Pattern for the names of snapshots that the server created. Other files are never deleted."""
 
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
@@ -56,7 +56,9 @@ class Snapshots(SnapshotSink, Protocol):
         ...
 
     def continues(self, machine: StateMachine) -> bool:
-        """Return whether the verified snapshot has the last command that `machine` accepted."""
+        """Return whether the verified snapshot includes the last command that `machine`
+        accepted.
+        """
         ...
 
     def install(self, head: SnapshotHead) -> StateMachine:
@@ -78,9 +80,11 @@ class Snapshots(SnapshotSink, Protocol):
 def replace_store(
     engine: Engine, snapshots: Snapshots, head: SnapshotHead, now: int, *, from_log: bool = False
 ) -> bool:
-    """Install a verified snapshot in the engine and return True, or discard it and return False.
+    """Install a verified snapshot if the engine can use it, and return whether it was installed.
 
-    A snapshot `from_log` must extend the current store, because a shared log may have lost records.
+    Otherwise the snapshot is discarded. Set `from_log` if the snapshot comes from a shared log.
+    Such a snapshot must include the store's last command, because a shared log may have lost
+    records.
     """
     if from_log and not snapshots.continues(cast("StateMachine", engine.machine)):
         snapshots.discard()
@@ -193,7 +197,9 @@ class MemorySnapshots:
         limits: Limits,
         open_copy: Callable[[bytes, SnapshotHead], StateMachine] | None = None,
     ) -> None:
-        """`open_copy` opens a complete snapshot as a store."""
+        """Create the storage. `open_copy` is a function that turns a received snapshot into a
+        store.
+        """
         self._open_copy = open_copy or partial(StateMachine.from_snapshot, limits=limits)
         self._head: SnapshotHead | None = None
         self._data = bytearray()

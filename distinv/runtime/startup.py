@@ -187,7 +187,7 @@ def _join_group(plan: Plan, transport: Transport) -> GroupListener | None:
         return transport.join_group(group)
     except ConfigError as problem:
         plan.observer_group.log(
-            f"{problem}; this server will receive over its links instead", "warning"
+            f"{problem}; this server will receive messages by unicast instead", "warning"
         )
         return None
 
@@ -211,7 +211,10 @@ def _make_identity_check(
     transport: Transport,
     discovery: Discovery,
 ) -> IdentityCheck:
-    """Create the identity check for a stored server id, in case the data directory is a copy."""
+    """Create the check that no other running server has this server's id.
+
+    Two servers have the same id if one data directory was copied from the other.
+    """
     temporary_id, temporary_boot = random_id(), random_id()
     return IdentityCheck(
         node=node,

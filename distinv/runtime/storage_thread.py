@@ -105,9 +105,9 @@ class StorageThread:
 
 
 class StorageInline:
-    """Commits without a thread, for an in-memory storage that never blocks.
+    """Runs commits directly on the event loop, for in-memory storage that never blocks.
 
-    All work then happens on the event loop, so a virtual clock cannot jump ahead of it.
+    No thread is involved, so a virtual clock cannot advance while a commit is in progress.
     """
 
     __slots__ = ("_done", "_has_ended", "_storage")
@@ -164,7 +164,9 @@ class CommitSignal:
         self._near.setblocking(False)
         self._far.setblocking(False)
         self._waits = False
-        """Whether the loop is blocking on `_signals`, so that no socket wake-up is needed."""
+        """Whether the loop is blocked on `_signals`. If so, `put` need not wake it through the
+        socket.
+        """
         self._signals: SimpleQueue[None] = SimpleQueue()
         self._nonblocking_left = 0
 
@@ -197,7 +199,10 @@ class CommitSignal:
         return self.forget()
 
     def forget(self) -> bool:
-        """Switch back to socket wake-ups, and return whether any commit has already finished."""
+        """Stop waiting for a commit, and return whether any commit has already finished.
+
+        Later commits wake the loop through the socket.
+        """
         self._waits = False
         return bool(self.outcomes)
 

@@ -38,7 +38,7 @@ class Verified:
     problems: tuple[str, ...]
     """Descriptions of the differences found; empty if the store is consistent."""
     warning: str = ""
-    """Reason why the latest acknowledged commands may not have been checked."""
+    """Warning that explains why the check may have missed the latest acknowledged commands."""
 
 
 def verify(path: Path) -> Verified:
@@ -142,10 +142,12 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
             record = (await read_range(opened, number, number))[0]
             if record.number > number:
                 raise ConfigError(
-                    f"{chosen.label} has been trimmed past this store; start its server to catch up"
+                    f"this store is older than the oldest record in {chosen.label}; start the "
+                    "server so that the store catches up"
                 )
             if records.is_source(record, last):
                 return ""
     return (
-        f"{chosen.label} has lost record {number}, which this store contains; see `distinv recover`"
+        f"{chosen.label} has lost record {number}, although this store has already received that "
+        "record; see `distinv recover`"
     )

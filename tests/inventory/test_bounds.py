@@ -64,7 +64,7 @@ def test_sum_of_counted_lines_cannot_overflow(shop: CheckedStore) -> None:
         shop.record_count(count, [Line("A", 2**63 - 1), Line("A", 1)])
 
 
-def test_work_of_a_command_is_bounded_as_well_as_its_size() -> None:
+def test_small_command_that_affects_too_many_lines_is_rejected() -> None:
     """A small command can refer many times to a reservation with thousands of lines."""
     with CheckedStore(limits=Limits(lines_per_command=20)) as store:
         skus = [f"sku-{number:02}" for number in range(20)]
@@ -103,7 +103,7 @@ def test_command_with_oversized_effects_is_rejected() -> None:
         store.receive(dict.fromkeys(skus[:100], 1), location=location)
 
 
-def test_backlog_of_due_reservations_expires_in_batches() -> None:
+def test_overdue_reservations_expire_in_batches() -> None:
     """After an outage, all may be due at once. Those still waiting must already count as
     expired.
     """

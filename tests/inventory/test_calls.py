@@ -226,7 +226,7 @@ def test_rejection_raises_the_error_class_of_its_code() -> None:
             assert class_of(kind.code) is kind
 
 
-def test_unknown_error_code_raises_rejected() -> None:
+def test_unknown_error_code_raises_a_generic_rejection() -> None:
     with pytest.raises(errors.Rejected, match="later"):
         calls.receive({"A": 1}).value(
             encode_outcome(TextRejection(7, 0, "from_the_future", "later"))

@@ -104,7 +104,7 @@ def test_execute_options_are_defaults_for_its_operations(shop: CheckedStore) -> 
     assert len(shop.ledger(reference="swap-1")) == 1
 
 
-def test_execute_accepts_only_calls_without_keys() -> None:
+def test_execute_rejects_non_calls_and_calls_with_their_own_key() -> None:
     with pytest.raises(InvalidRequest):
         calls.execute([{"A": 1}])  # type: ignore[list-item]
     with pytest.raises(InvalidRequest):

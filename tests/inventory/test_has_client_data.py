@@ -25,7 +25,7 @@ def apply(machine: StateMachine, kind: EntryKind, payload: bytes = b"") -> None:
     machine.apply(make_entry(machine.position, Ballot(1, 1), 1, kind, payload))
 
 
-def test_cluster_entries_are_not_client_data() -> None:
+def test_has_client_data_ignores_internal_log_entries() -> None:
     machine = StateMachine()
     apply(machine, EntryKind.VOTERS, VOTERS)
     apply(machine, EntryKind.NOOP)
@@ -34,14 +34,14 @@ def test_cluster_entries_are_not_client_data() -> None:
     assert (machine.position.index, machine.seq, machine.session_count) == (3, 0, 0)
 
 
-def test_session_is_client_data() -> None:
+def test_has_client_data_is_true_once_a_session_is_opened() -> None:
     machine = StateMachine()
     apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(5, "till")]))
     assert machine.has_client_data
     assert machine.seq == 0
 
 
-def test_command_is_client_data_after_a_restart(tmp_path: Path) -> None:
+def test_has_client_data_stays_true_after_a_restart(tmp_path: Path) -> None:
     path = str(tmp_path / "store.sqlite3")
     machine = StateMachine(path)
     apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(5, "till")]))

@@ -61,7 +61,9 @@ def test_items_import_sets_all_fields(store: CheckedStore, write: Write) -> None
     assert (mug.unit, mug.discontinued) == ("each", True)
 
 
-def test_receive_and_adjust_imports_change_levels(shop: CheckedStore, write: Write) -> None:
+def test_importing_receipts_and_adjustments_changes_stock_levels(
+    shop: CheckedStore, write: Write
+) -> None:
     path = write(
         "sku,quantity,location,reference,reason\nA,3,,PO-7,\nA,2,back,PO-7,\nB,1,,PO-8,returned\n"
     )
@@ -74,7 +76,9 @@ def test_receive_and_adjust_imports_change_levels(shop: CheckedStore, write: Wri
     assert on_hand(shop, "A", "B") == [0, 7]
 
 
-def test_set_import_creates_items_and_locations(shop: CheckedStore, write: Write) -> None:
+def test_import_that_sets_stock_creates_items_and_locations(
+    shop: CheckedStore, write: Write
+) -> None:
     path = write("sku,location,on_hand\nA,main,1\nNEW,main,4\nNEW,attic,5\n")
     assert shop.import_file(path, kind="set").applied == 3
     assert on_hand(shop, "A", "B", "NEW") == [1, 5, 4]

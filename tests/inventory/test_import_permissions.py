@@ -46,7 +46,7 @@ def test_one_forbidden_location_stops_the_whole_import(
     assert store.level("MUG", "south").on_hand == 1_200
 
 
-def test_import_without_catalogue_right_creates_nothing(
+def test_import_creates_nothing_without_permission_to_edit_the_catalog(
     store: InventoryStore, tmp_path: Path
 ) -> None:
     backend_of(store).claims = make_claims("kim", "warehouse")
@@ -58,7 +58,7 @@ def test_import_without_catalogue_right_creates_nothing(
 
 
 @pytest.mark.parametrize("kind", ["items", "receive", "adjust", "set", "orders"])
-def test_import_checks_the_right_before_opening_the_file(
+def test_import_checks_permissions_before_opening_the_file(
     store: InventoryStore, kind: str, tmp_path: Path
 ) -> None:
     backend_of(store).claims = make_claims("kim", "read")

@@ -42,7 +42,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
         yield Shop(store, tmp_path)
 
 
-def test_rejected_row_keeps_its_batch_number_on_rerun(shop: Shop) -> None:
+def test_batch_numbers_stay_the_same_when_a_rejected_row_is_retried(shop: Shop) -> None:
     text = "reference,sku,quantity\n1,FLOUR,1.5\n2,A,1\n3,B,4\n"
     shop.apply(text, "orders")
     shop.store.put_item("FLOUR", unit="kg", scale=3)
@@ -104,7 +104,7 @@ def test_rerun_does_not_reject_an_order_already_applied(shop: Shop) -> None:
     assert shop.on_hand("A", "B") == [10, 0]
 
 
-def test_rerun_does_not_repeat_orders_that_version_0_1_split(shop: Shop) -> None:
+def test_rerun_does_not_repeat_orders_imported_by_an_older_release(shop: Shop) -> None:
     for number, sku in enumerate("ABA", 1):
         shop.store.ship({sku: 1}, idempotency_key=f"day:{number}")
     text = "reference,sku,quantity\n1,A,1\n2,B,1\n1,A,1\n3,B,1\n"

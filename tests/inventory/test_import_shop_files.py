@@ -419,7 +419,7 @@ def test_import_rejects_unknown_location_column_unless_create_is_set(
 # --- import options ---------------------------------------------------------------------------
 
 
-def test_new_items_are_reported_and_create_false_rejects_them(
+def test_import_reports_new_items_and_rejects_them_if_create_is_false(
     goods: CheckedStore, tmp_path: Path
 ) -> None:
     text = "sku,location,on_hand\nMUG,main,12\nNEW,attic,3\n"
@@ -436,7 +436,9 @@ def test_new_items_are_reported_and_create_false_rejects_them(
     assert imported(goods, tmp_path, text, "set").new_items == ("NEW",)
 
 
-def test_create_true_accepts_all_new_names(goods: CheckedStore, tmp_path: Path) -> None:
+def test_import_accepts_all_new_names_if_create_is_true(
+    goods: CheckedStore, tmp_path: Path
+) -> None:
     report = imported(goods, tmp_path, "sku,on_hand\nmug,12\nTotal,1\n", "set", create=True)
     assert (report.applied, stock(goods)["mug"], stock(goods)["MUG"]) == (2, 12, 10)
 
@@ -449,7 +451,7 @@ def test_create_true_accepts_all_new_names(goods: CheckedStore, tmp_path: Path) 
         ({"columns": {"Zahl": "quantity"}, "in_units": False}, 25),
     ],
 )
-def test_in_units_option_selects_the_unit(
+def test_import_option_selects_the_unit_of_quantities(
     goods: CheckedStore, tmp_path: Path, options: Any, quantity: int
 ) -> None:
     text = "Artikelnummer,Zahl\nFLOUR,25\n" if "columns" in options else "sku,qty\nFLOUR,25\n"
@@ -457,7 +459,9 @@ def test_in_units_option_selects_the_unit(
     assert stock(goods)["FLOUR"] == quantity
 
 
-def test_native_headings_default_to_smallest_units(goods: CheckedStore, tmp_path: Path) -> None:
+def test_import_assumes_smallest_units_for_standard_column_names(
+    goods: CheckedStore, tmp_path: Path
+) -> None:
     report = imported(goods, tmp_path, "sku,quantity\nFLOUR,25\n", "receive")
     assert stock(goods)["FLOUR"] == 25
     assert "for 'FLOUR', 1 means 0.001 kg" in report.notes[0]
@@ -485,7 +489,9 @@ def test_columns_can_be_listed_when_there_are_no_headings(
 # --- repeated imports -------------------------------------------------------------------------
 
 
-def test_set_import_is_applied_again_on_rerun(goods: CheckedStore, tmp_path: Path) -> None:
+def test_import_that_sets_stock_is_applied_again_on_rerun(
+    goods: CheckedStore, tmp_path: Path
+) -> None:
     text = "sku,on_hand\nMUG,10\n"
     imported(goods, tmp_path, text, "set")
     goods.ship({"MUG": 3})
@@ -493,7 +499,7 @@ def test_set_import_is_applied_again_on_rerun(goods: CheckedStore, tmp_path: Pat
     assert stock(goods)["MUG"] == 10
 
 
-def test_file_imported_by_version_0_1_is_not_applied_again(
+def test_file_imported_by_an_older_release_is_not_applied_again(
     goods: CheckedStore, tmp_path: Path
 ) -> None:
     text = "sku,quantity,reference\nMUG,3,PO-1\n"

@@ -60,7 +60,7 @@ def test_rejected_command_can_be_retried_with_its_key(shop: CheckedStore) -> Non
     assert shop.ship({"C": 1}, idempotency_key="k").replayed
 
 
-def test_execute_with_mixed_operations_is_replayed_for_the_same_key(shop: CheckedStore) -> None:
+def test_batch_of_mixed_operations_is_applied_only_once_per_key(shop: CheckedStore) -> None:
     ops = [
         calls.put_item("D"),
         calls.receive({"D": 4}),
@@ -102,7 +102,7 @@ def test_keys_are_kept_for_seven_days_of_log_time() -> None:
         assert store.level("A").on_hand == 9
 
 
-def test_backlog_of_due_keys_expires_in_batches() -> None:
+def test_overdue_idempotency_keys_are_removed_in_batches() -> None:
     limits = Limits(keys_forgotten=3)
     log = Log(limits=limits)
     session = log.open()
@@ -123,7 +123,9 @@ def test_backlog_of_due_keys_expires_in_batches() -> None:
 
 
 @pytest.mark.parametrize("older", [False, True])
-def test_verify_accepts_expired_keys_after_retention_is_raised(tmp_path: Path, older: bool) -> None:
+def test_verify_passes_after_the_key_retention_period_is_increased(
+    tmp_path: Path, older: bool
+) -> None:
     path = str(tmp_path / "store.db")
     with CheckedStore(path, limits=Limits(keys_kept_us=DAY_US)) as store:
         store.put_item("A")
@@ -159,7 +161,7 @@ def test_key_is_recognized_in_another_session_after_a_flush() -> None:
     assert other.seq == log.machine.seq == 3
 
 
-def test_replay_is_deterministic_for_a_key_used_before_the_clock_started() -> None:
+def test_retry_gives_same_result_if_key_was_used_before_the_clock_started() -> None:
     """Starting the log's clock changes the time of a key, but not of its ledger row.
 
     The session must store the same time whether or not a client is waiting for the result.

@@ -98,13 +98,13 @@ def test_ledger_page_respects_its_limit_and_has_a_cursor() -> None:
         assert store.ledger(limit=len(whole)).next is None
 
 
-def test_ledger_after_option_skips_every_line_of_the_given_seq() -> None:
+def test_reading_the_ledger_after_a_seq_skips_all_of_its_lines() -> None:
     with filled() as store:
         assert [entry.seq for entry in store.ledger(after=3, limit=1)] == [4]
         assert {entry.seq for entry in store.ledger(after=4, newest_first=True)} == {3}
 
 
-def test_ledger_since_a_time() -> None:
+def test_ledger_can_be_filtered_by_start_time() -> None:
     with filled() as store:
         whole = all_pages(store)
         for entry in whole:

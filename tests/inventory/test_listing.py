@@ -31,7 +31,7 @@ def test_levels_are_read_consistently_in_the_requested_order(shop: CheckedStore)
         shop.levels("AB")  # This must not be read as A and B.
 
 
-def test_untouched_level_is_zero_at_version_zero(shop: CheckedStore) -> None:
+def test_level_that_never_had_stock_has_zero_quantity_and_version(shop: CheckedStore) -> None:
     assert shop.level("C") == Level("C", "main", 0, version=0)
     with pytest.raises(UnknownItem) as caught:
         shop.level("NOPE")
@@ -118,7 +118,7 @@ def test_item_page_size_is_limited_in_bytes() -> None:
         assert first.next == first.items[-1].sku
 
 
-def test_list_levels_after_option_skips_every_level_of_the_given_sku() -> None:
+def test_listing_levels_after_a_sku_skips_all_of_its_locations() -> None:
     with filled() as store:
         assert store.list_levels(after="A", limit=1).items[0].sku == "A1"
 

@@ -63,7 +63,7 @@ def test_level_computes_its_available_quantity() -> None:
     assert "available=80" in repr(level)
 
 
-def test_as_of_is_ignored_in_equality() -> None:
+def test_equality_ignores_the_seq_at_which_a_value_was_read() -> None:
     assert Level("A", "main", 1, as_of=3) == Level("A", "main", 1, as_of=9)
     assert Page((1,), None, 3) == Page((1,), None, 9)
 

@@ -68,12 +68,12 @@ ELSEWHERE: list[Call[Any]] = [
 ]
 
 
-def test_every_operation_needs_a_right() -> None:
+def test_every_operation_requires_a_permission() -> None:
     assert {each.right for each in OPERATION_SINCE} == RIGHTS.keys() - {"read", "operate"}
 
 
 @pytest.mark.parametrize(("right", "call"), NEEDS)
-def test_command_needs_its_right(right: str, call: Call[Any]) -> None:
+def test_command_requires_the_matching_permission(right: str, call: Call[Any]) -> None:
     shop, command = machine(), call.encode()
     assert (
         shop.check_command_access(decode_command_untrusted(command), make_claims("till-7", right))
@@ -108,10 +108,10 @@ def test_stock_change_at_another_location_is_denied(call: Call[Any]) -> None:
     denial = shop.check_command_access(
         decode_command_untrusted(call.encode()), make_claims("till-7", rights, locations=["shop-1"])
     )
-    assert denial.startswith("till-7 may change stock at shop-1 only, and ")
+    assert denial.startswith("till-7 may change stock only at shop-1, ")
 
 
-def test_query_needs_read_right_except_to_resolve_own_commands() -> None:
+def test_read_permission_is_needed_except_to_look_up_own_commands() -> None:
     shop, seller, reader = machine(), make_claims("a", "sell"), make_claims("b", "read")
     query = query_builders.get_item("MUG").encode()
     assert "needs the 'read' right" in shop.check_query_access(query, seller)
@@ -125,7 +125,7 @@ def test_query_needs_read_right_except_to_resolve_own_commands() -> None:
     )
 
 
-def test_permission_check_leaves_malformed_queries_to_validation() -> None:
+def test_permission_check_ignores_malformed_queries() -> None:
     shop, seller = machine(), make_claims("a", "sell")
     assert shop.check_query_access(b"nonsense", seller) == ""
 

@@ -30,20 +30,20 @@ def settings(locations: tuple[Location, ...]) -> dict[str, bool]:
     return {each.name: each.sellable for each in locations}
 
 
-def test_sellable_none_creates_but_never_updates_a_location(shop: CheckedStore) -> None:
+def test_put_location_keeps_an_existing_location_if_sellable_is_none(shop: CheckedStore) -> None:
     before = shop.list_locations()
     assert tuple(shop.put_location(each.name, sellable=None) for each in before) == before
     assert shop.list_locations() == before
     assert shop.put_location("new", sellable=None) == Location("new", True, shop.seq)
 
 
-def test_sellable_none_is_rolled_back_with_its_command(shop: CheckedStore) -> None:
+def test_location_created_by_a_rejected_command_is_rolled_back(shop: CheckedStore) -> None:
     with pytest.raises(UnknownItem):
         shop.execute([calls.put_location("new", sellable=None), calls.receive({"nothing": 1})])
     assert "new" not in settings(shop.list_locations())
 
 
-def test_only_sellable_none_needs_protocol_3() -> None:
+def test_put_location_needs_protocol_3_only_if_sellable_is_none() -> None:
     needed = [
         Command(calls.put_location("shelf", **given).operations).protocol
         for given in ({}, {"sellable": False}, {"sellable": None})
@@ -80,7 +80,7 @@ def test_put_item_keeps_omitted_fields(store: CheckedStore) -> None:
 
 
 @pytest.mark.anyio
-async def test_sellable_none_works_with_a_leader_that_cannot_decode_it(
+async def test_put_location_works_with_an_older_leader_if_sellable_is_none(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     begin = ClientBackend.begin

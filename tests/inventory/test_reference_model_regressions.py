@@ -67,7 +67,9 @@ def test_changing_sellable_raises_stock_signals_immediately(shop: CheckedStore) 
     ]
 
 
-def test_apply_count_after_a_release_keeps_its_own_metadata(shop: CheckedStore) -> None:
+def test_stocktake_does_not_inherit_the_reference_of_a_previous_operation(
+    shop: CheckedStore,
+) -> None:
     """A change of kind `apply_count` must not report the reference of the preceding release."""
     held = shop.reserve({"A": 1}, reference="cart")
     count = shop.open_count()

@@ -66,7 +66,7 @@ def test_protocol_1_state_matches_the_first_release() -> None:
     assert log.machine.state_digest() == "c59c582bb7768623d5b73adf89648e16"
 
 
-def test_every_reason_occurs_and_has_a_message() -> None:
+def test_every_rejection_reason_is_reachable_and_has_a_message() -> None:
     _, results = play(NEW_EMOJI, 2)
     coded = [decode(result) for result in results]
     later = {each for each in Reason if each > Reason.SEQ_NUMBER}  # See test_unit_changes.py.
@@ -88,7 +88,7 @@ def test_rewording_messages_does_not_change_protocol_2_state(
     assert rejected.message == "Nein."
 
 
-def test_first_release_clients_get_unchanged_rejections() -> None:
+def test_clients_of_the_first_release_receive_the_same_rejections_as_before() -> None:
     """The results must be byte-identical to those that the first release sent."""
     (_, before), (_, now) = play("é", 1), play("é", 2)
     assert [outcome_for_protocol_2(result) for result in now] == before
@@ -105,7 +105,7 @@ def test_unknown_reason_falls_back_to_the_default_message() -> None:
         assert str(error).startswith("Not enough stock")
 
 
-def test_reason_of_defaults_to_invalid() -> None:
+def test_error_without_a_reason_code_is_classified_as_invalid() -> None:
     assert reason_of(InsufficientStock("words")) == (Reason.INVALID, ())
 
 

@@ -44,7 +44,7 @@ def test_replayed_reservation_commands_report_the_current_state(shop: CheckedSto
     assert [(each.state, each.replayed) for each in states] == [("fulfilled", True)] * 3
 
 
-def test_replay_with_failed_read_raises_outcome_unknown(shop: CheckedStore) -> None:
+def test_retry_raises_outcome_unknown_if_current_state_cannot_be_read(shop: CheckedStore) -> None:
     """Unavailable would mean "not applied", so the caller would reserve again with a new key."""
 
     def unreadable(ask: Any, asked: Any) -> Any:
@@ -62,7 +62,7 @@ def test_replay_with_failed_read_raises_outcome_unknown(shop: CheckedStore) -> N
         shop.open_count(idempotency_key="monday")
 
 
-def test_replayed_hold_does_not_run_its_block_without_a_reservation(shop: CheckedStore) -> None:
+def test_retried_hold_raises_if_the_reservation_is_already_closed(shop: CheckedStore) -> None:
     """The original reservation may have been released, expired or fulfilled in the meantime."""
     with pytest.raises(ZeroDivisionError), shop.hold({"A": 1}, idempotency_key="order-1"):
         raise ZeroDivisionError
@@ -80,7 +80,7 @@ def test_replayed_hold_does_not_run_its_block_without_a_reservation(shop: Checke
         pytest.fail("the block ran without a reservation")
 
 
-def test_replayed_open_count_reports_the_current_state(shop: CheckedStore) -> None:
+def test_retry_of_open_count_returns_the_current_stocktake(shop: CheckedStore) -> None:
     count = shop.open_count(idempotency_key="monday")
     shop.record_count(count, {"A": 10})
     shop.apply_count(count)
@@ -88,7 +88,7 @@ def test_replayed_open_count_reports_the_current_state(shop: CheckedStore) -> No
     assert (again.id, again.state, again.replayed) == (count.id, "applied", True)
 
 
-def test_replayed_catalogue_results_are_marked_as_replayed(shop: CheckedStore) -> None:
+def test_retried_catalog_commands_are_marked_as_replayed(shop: CheckedStore) -> None:
     shop.put_item("A", name="one", idempotency_key="item")
     shop.put_item("A", name="two")
     again = shop.put_item("A", name="one", idempotency_key="item")

@@ -105,12 +105,12 @@ def test_shared_limit_accepts_any_large_number(name: str, value: float) -> None:
     ("name", "value"),
     [("keys_max", -1), ("keys_max", None), ("keys_max", math.nan), ("sessions_max", 0)],
 )
-def test_limit_that_cannot_be_logged_is_rejected(name: str, value: object) -> None:
+def test_limits_reject_values_that_cannot_be_replicated(name: str, value: object) -> None:
     with pytest.raises(ConfigError, match=f"Limits.{name} must be a number of at least"):
         Limits(**{name: value})
 
 
-def test_sessions_max_of_zero_still_allows_one_session() -> None:
+def test_session_limit_of_zero_still_allows_one_session() -> None:
     """Regression test from fuzzing: opening a session must not raise StopIteration."""
     log = Log()
     number = [field.name for field in fields(SharedLimits)].index("sessions_max")

@@ -214,7 +214,7 @@ def test_hold_outlives_the_event_loop_that_started_it(shop: CheckedStore) -> Non
         assert shop.get_reservation(reservation).state == "held"
 
 
-def test_hold_calls_overridden_reserve_and_release(shop: CheckedStore) -> None:
+def test_hold_uses_overridden_reserve_and_release_methods(shop: CheckedStore) -> None:
     with (
         patch.object(shop, "reserve", wraps=shop.reserve) as reserve,
         patch.object(shop, "release", wraps=shop.release) as release,
@@ -225,7 +225,7 @@ def test_hold_calls_overridden_reserve_and_release(shop: CheckedStore) -> None:
     assert (reserve.call_count, release.call_count) == (1, 1)
 
 
-def test_rejected_execute_rolls_back_its_reservation_changes(shop: CheckedStore) -> None:
+def test_rejected_batch_rolls_back_its_reservation_changes(shop: CheckedStore) -> None:
     committed = shop.reserve({"B": 1})
     with pytest.raises(InsufficientStock) as caught:
         shop.execute(

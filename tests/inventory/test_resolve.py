@@ -59,7 +59,7 @@ def test_resolve_reports_each_status_of_a_session_key(log: Log) -> None:
         assert caught.value.idempotency_key == session_key(session, number)
 
 
-def test_closing_the_session_decides_undecided_commands(log: Log) -> None:
+def test_closing_a_session_settles_the_outcome_of_its_pending_commands(log: Log) -> None:
     session = log.open()
     log.send(session, 1, calls.receive({"A": 1}))
     undecided = lookup(log, session_key(session, 2))
@@ -74,7 +74,7 @@ def test_closing_the_session_decides_undecided_commands(log: Log) -> None:
         assert lookup(log, session_key(session, number)).status is KeyStatus.UNKNOWN
 
 
-def test_resolve_with_explicit_keys(shop: CheckedStore) -> None:
+def test_resolve_finds_a_command_by_its_idempotency_key(shop: CheckedStore) -> None:
     receipt = shop.ship({"A": 1}, idempotency_key="order-7")
     shop.ship({"A": 1})
     assert shop.resolve("order-7") == evolve(receipt, replayed=True)
@@ -107,7 +107,7 @@ def test_store_resolves_the_last_command_of_an_earlier_session(tmp_path: Path) -
             store.resolve(session_key(77, 1))
 
 
-def test_resolving_the_next_session_key_makes_the_store_open_a_new_session() -> None:
+def test_store_opens_a_new_session_after_an_unused_session_key_is_resolved() -> None:
     with InventoryStore() as store:
         store.put_item("A")
         first = store.receive({"A": 1}).idempotency_key or ""

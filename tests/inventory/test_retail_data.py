@@ -87,7 +87,7 @@ def test_generated_sample_depends_only_on_the_seed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("seed", [0, 1])
-def test_opening_stock_covers_the_movements_in_any_order(tmp_path: Path, seed: int) -> None:
+def test_opening_stock_is_sufficient_for_any_order_of_movements(tmp_path: Path, seed: int) -> None:
     retail_data.generate(tmp_path / "sample.csv", seed=seed)
     lines = list(retail_data.read_lines(tmp_path / "sample.csv"))
     todo = retail_data.movements(lines)
@@ -112,7 +112,7 @@ def real() -> list[Movement]:
     return retail_data.movements(retail_data.read_lines(REAL))
 
 
-def test_real_month_with_sufficient_opening_stock(real: list[Movement]) -> None:
+def test_month_of_real_sales_succeeds_with_enough_opening_stock(real: list[Movement]) -> None:
     store, counts = replay(real, retail_data.opening_stock(real))
     assert counts == {"purchase": 1_552, "receive": 301, "adjust": 140}
     assert sum(level.on_hand for level in store.iter_levels()) == 18_814
@@ -120,7 +120,9 @@ def test_real_month_with_sufficient_opening_stock(real: list[Movement]) -> None:
     assert store.machine.problems() == []
 
 
-def test_real_month_with_opening_stock_of_100_per_item(real: list[Movement]) -> None:
+def test_month_of_real_sales_is_partly_rejected_with_low_opening_stock(
+    real: list[Movement],
+) -> None:
     store, counts = replay(real, dict.fromkeys(retail_data.opening_stock(real), 100))
     assert counts == {
         "purchase": 541,

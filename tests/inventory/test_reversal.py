@@ -51,7 +51,7 @@ def test_reverse_is_rejected_if_the_stock_is_gone(shop: CheckedStore) -> None:
     shop.reverse(received.seq)
 
 
-def test_rejected_execute_rolls_back_its_reversal(shop: CheckedStore) -> None:
+def test_rejected_batch_rolls_back_its_reversal(shop: CheckedStore) -> None:
     sold = shop.ship({"A": 4})
     with pytest.raises(InsufficientStock):
         shop.execute([calls.reverse(sold.seq), calls.ship({"C": 1})])

@@ -67,7 +67,7 @@ def test_duplicate_command_only_returns_the_recorded_result(log: Log, session: i
     assert log.machine.last_number(session) == 2
 
 
-def test_out_of_order_command_is_skipped_as_a_gap(log: Log, session: int) -> None:
+def test_command_that_arrives_out_of_order_is_skipped(log: Log, session: int) -> None:
     assert log.send(session, 3, RECEIVE).kind == "gap"
     assert on_hand(log) == 0
     log.send(session, 2, RECEIVE)
@@ -75,7 +75,7 @@ def test_out_of_order_command_is_skipped_as_a_gap(log: Log, session: int) -> Non
     assert (on_hand(log), log.machine.seq) == (2, 3)
 
 
-def test_one_entry_holds_commands_of_many_sessions(log: Log) -> None:
+def test_one_log_entry_can_contain_commands_from_several_sessions(log: Log) -> None:
     one, two = log.open(1), log.open(2)
     put = calls.put_item("A").encode()
     applied = log.append(
@@ -90,7 +90,7 @@ def test_one_entry_holds_commands_of_many_sessions(log: Log) -> None:
     assert on_hand(log) == 2
 
 
-def test_cancel_consumes_a_command_number_but_no_seq(log: Log, session: int) -> None:
+def test_cancelled_command_is_never_applied_and_gets_no_seq(log: Log, session: int) -> None:
     log.now_us += 9
     assert outcome(log.send(session, 2, b"")) == Cancelled(log.now_us)
     late = log.send(session, 2, RECEIVE)
@@ -98,7 +98,7 @@ def test_cancel_consumes_a_command_number_but_no_seq(log: Log, session: int) -> 
     assert (on_hand(log), log.machine.seq) == (0, 1)
 
 
-def test_cancel_after_apply_returns_original_result(log: Log, session: int) -> None:
+def test_cancelling_an_applied_command_returns_its_result(log: Log, session: int) -> None:
     first = log.send(session, 2, RECEIVE)
     assert log.send(session, 2, b"").result == first.result
 
@@ -196,7 +196,7 @@ def test_duplicate_without_a_stored_result_is_reported_as_dropped(log: Log, sess
 # --- oversized results ------------------------------------------------------------------------
 
 
-def test_trimmed_result_is_rebuilt_from_the_ledger() -> None:
+def test_result_too_large_to_store_is_rebuilt_from_the_ledger() -> None:
     log = Log(limits=Limits(session_results_bytes=150))
     session = log.open()
     log.send(session, 1, calls.execute([calls.put_item(sku) for sku in "ABCDEF"]), lowest=1)
@@ -251,7 +251,7 @@ def test_entries_must_be_applied_in_order(log: Log) -> None:
     assert machine.position == second.position
 
 
-def test_starting_the_log_clock_expires_no_sessions_or_keys(log: Log) -> None:
+def test_sessions_and_keys_do_not_expire_when_the_log_clock_starts(log: Log) -> None:
     log.now_us, real_us = 0, log.now_us
     session = log.open()
     keyed = calls.receive({"A": 1}, idempotency_key="k")

@@ -207,7 +207,7 @@ def test_snapshot_ignores_commits_between_copy_steps(
     log.machine.close()
 
 
-def test_snapshot_may_include_commands_flushed_after_the_call(tmp_path: Path) -> None:
+def test_snapshot_may_include_commands_flushed_after_it_was_requested(tmp_path: Path) -> None:
     log, session = shop(str(tmp_path / "store.db"))
     writer = log.machine.snapshot_writer(tmp_path / "snapshot.sqlite3")
     log.send(session, 4, calls.ship({"sku-002": 5}))

@@ -68,7 +68,7 @@ def test_receive_adds_stock_and_ship_removes_it(shop: CheckedStore) -> None:
     assert [on_hand(shop, sku) for sku in "ABC"] == [0, 5, 1]
 
 
-def test_purchase_is_a_ship_with_reason_sold(shop: CheckedStore) -> None:
+def test_purchase_is_recorded_as_a_shipment_with_the_reason_sold(shop: CheckedStore) -> None:
     shop.purchase({"A": 1})
     shop.ship({"A": 1})
     shop.purchase({"A": 1}, reason="damaged")
@@ -78,7 +78,7 @@ def test_purchase_is_a_ship_with_reason_sold(shop: CheckedStore) -> None:
     assert kinds == ["receive", "ship", "ship", "ship"]
 
 
-def test_adjust_takes_a_sku_and_a_delta_or_signed_lines(shop: CheckedStore) -> None:
+def test_adjust_accepts_a_single_delta_or_a_mapping_of_deltas(shop: CheckedStore) -> None:
     shop.adjust("A", -4)
     shop.adjust({"A": 1, "B": -5})
     assert (on_hand(shop, "A"), on_hand(shop, "B")) == (7, 0)
@@ -103,7 +103,7 @@ def test_lines_may_name_their_own_location(shop: CheckedStore) -> None:
     assert on_hand(shop, "A", "back") == 3
 
 
-def test_lines_of_one_level_are_summed_before_they_are_checked(shop: CheckedStore) -> None:
+def test_duplicate_lines_are_summed_before_the_stock_is_checked(shop: CheckedStore) -> None:
     receipt = shop.ship([Line("A", 4), Line("B", 1), Line("A", 6, "main")])
     assert [(level.sku, level.on_hand) for level in receipt.levels] == [("A", 0), ("B", 4)]
     with pytest.raises(InsufficientStock) as caught:
@@ -168,7 +168,7 @@ def test_set_on_hand_can_zero_a_level_or_create_one(shop: CheckedStore) -> None:
     assert (on_hand(shop, "A"), on_hand(shop, "C", "back")) == (0, 3)
 
 
-def test_set_on_hand_to_the_same_value_counts_as_a_change(shop: CheckedStore) -> None:
+def test_setting_stock_to_its_current_value_is_recorded_as_a_change(shop: CheckedStore) -> None:
     receipt = shop.set_on_hand("A", 10, if_on_hand=10)
     assert receipt.levels[0].version == receipt.seq
     assert [entry.delta for entry in shop.ledger(sku="A")] == [10, 0]

@@ -85,7 +85,7 @@ def test_stocktake_cannot_go_below_the_committed_quantity(shop: CheckedStore) ->
         assert (shortage.sku, shortage.requested, shortage.available) == ("A", 5, 4)
 
 
-def test_stocktake_shortage_is_rejected_or_releases_newest_holds(shop: CheckedStore) -> None:
+def test_stocktake_shortage_is_rejected_or_releases_newest_reservations(shop: CheckedStore) -> None:
     for lines in ({"A": 3}, {"A": 3, "B": 2}, {"B": 1}, {"A": 3}):
         shop.reserve(lines)
     count = shop.open_count()
@@ -104,7 +104,7 @@ def test_stocktake_shortage_is_rejected_or_releases_newest_holds(shop: CheckedSt
     assert (level.on_hand, level.reserved, level.available) == (5, 3, 2)
 
 
-def test_rejected_execute_leaves_its_stocktake_open(shop: CheckedStore) -> None:
+def test_stocktake_stays_open_if_a_later_operation_is_rejected(shop: CheckedStore) -> None:
     shop.reserve({"A": 10})
     count = shop.open_count()
     shop.record_count(count, {"A": 4})

@@ -39,7 +39,7 @@ def shop(clock: ManualClock) -> Iterator[InventoryStore]:
         yield store
 
 
-def test_reservation_expires_on_time_after_the_clock_was_ahead(
+def test_reservation_expires_on_time_after_a_fast_clock_is_corrected(
     shop: InventoryStore, clock: ManualClock
 ) -> None:
     """The reservation must not stay held until the clock catches up with its wrong value."""

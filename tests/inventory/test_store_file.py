@@ -292,7 +292,7 @@ def make_older(path: Path) -> None:
     database.close()
 
 
-def test_schema_version_1_file_is_upgraded_and_learns_its_voters(tmp_path: Path) -> None:
+def test_upgrade_from_schema_version_1_lets_the_store_record_its_voters(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path)))
     log.set_voters()
@@ -422,7 +422,7 @@ def test_reads_leave_no_transaction_open(tmp_path: Path) -> None:
         calls.receive({"A": 1}, idempotency_key="k"),
     ],
 )
-def test_flush_writes_changes_whose_ledger_row_was_written_ahead(
+def test_flush_writes_changes_even_if_no_ledger_row_is_pending(
     call: calls.Call[object],
 ) -> None:
     """A change such as a new stocktake must be flushed even if no ledger row is pending."""
@@ -436,7 +436,7 @@ def test_flush_writes_changes_whose_ledger_row_was_written_ahead(
     assert log.machine.problems() == []
 
 
-def test_no_rows_are_written_ahead_during_a_checkpoint(tmp_path: Path) -> None:
+def test_rows_are_not_written_early_while_a_checkpoint_runs(tmp_path: Path) -> None:
     """If a transaction is open when the checkpoint ends, the write-ahead log is never reset."""
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path), Limits(store_ahead_rows=1)))
@@ -456,7 +456,7 @@ def test_no_rows_are_written_ahead_during_a_checkpoint(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("ahead", [1, 3, 500])
-def test_flush_due_counts_rows_rather_than_commands(tmp_path: Path, ahead: int) -> None:
+def test_flush_threshold_counts_rows_rather_than_commands(tmp_path: Path, ahead: int) -> None:
     """A level counts once however often it changes. Each command and each key adds a row."""
     limits = Limits(store_flush_rows=20, store_ahead_rows=ahead)
     log = Log(StateMachine(str(tmp_path / "store.db"), limits))
@@ -474,7 +474,7 @@ def test_flush_due_counts_rows_rather_than_commands(tmp_path: Path, ahead: int) 
     log.machine.close()
 
 
-def test_flush_due_counts_items_and_reservations(tmp_path: Path) -> None:
+def test_flush_threshold_counts_items_and_reservations(tmp_path: Path) -> None:
     """If each command counted as one row, thousands of items could pile up for a single flush."""
     log = Log(StateMachine(str(tmp_path / "store.db"), Limits(store_flush_rows=20)))
     session = log.open()
@@ -585,7 +585,9 @@ def test_in_memory_checkpoint_returns_the_applied_position() -> None:
     assert log.machine.checkpointer()() == log.machine.position
 
 
-def test_failed_sync_is_permanent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_store_stays_unusable_after_a_failed_sync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     log = busy_log(StateMachine(str(tmp_path / "store.db")), 5)
     one, two = log.machine.checkpointer(), log.machine.checkpointer()
 

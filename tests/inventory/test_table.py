@@ -102,12 +102,12 @@ def test_malformed_row_does_not_affect_other_rows(tmp_path: Path, row: str, mess
     assert [each.line for each in rows if not each.problem] == [2, *range(4, 305)]
 
 
-def test_inch_marks_are_part_of_the_text(tmp_path: Path) -> None:
+def test_stray_quotes_in_a_csv_field_are_kept_as_text(tmp_path: Path) -> None:
     rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,15" screen,1\nB,"Retro" mug,2\n')
     assert [row.values["note"] for row in rows] == ['15" screen', '"Retro" mug']
 
 
-def test_rows_between_two_inch_marks_are_not_merged(tmp_path: Path) -> None:
+def test_csv_rows_between_two_stray_quotes_are_not_merged(tmp_path: Path) -> None:
     rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,"5 pipe,1\nB,x,2\nC,6" pipe,3\nD,,4\n')
     assert list(problems(rows)) == [2]
     rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,"5 pipe,1\nB,x,2\nC,6",3\nD,,4\n')
@@ -291,7 +291,7 @@ def test_rows_written_for_a_spreadsheet_round_trip(texts: list[str]) -> None:
 @pytest.mark.parametrize(
     "text", ["00417", "=1+1", "-5", "+49", "@x", "1E5", "Jan 5", "3/4", "TRUE"]
 )
-def test_as_text_protects_values_that_spreadsheets_convert(text: str) -> None:
+def test_as_text_stops_spreadsheets_from_converting_values(text: str) -> None:
     assert as_text(text) == f'="{text}"'
 
 

@@ -47,7 +47,7 @@ def test_each_threshold_crossing_is_signalled_once(shop: CheckedStore) -> None:
     ]
 
 
-def test_already_low_item_is_signalled_immediately(shop: CheckedStore) -> None:
+def test_new_reorder_point_above_current_stock_signals_immediately(shop: CheckedStore) -> None:
     assert signals(shop, shop.set_thresholds("A", reorder_point=9).seq - 1) == []
     raised = shop.set_thresholds("A", reorder_point=10).seq
     assert signals(shop, raised - 1) == [(raised, "low_stock", 10)]

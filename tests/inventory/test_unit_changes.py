@@ -57,7 +57,7 @@ def reorder_point(store: CheckedStore) -> int | None:
     ("before", "point", "after", "expected"),
     [(0, 20, 3, 20_000), (3, 20_500, 0, 20), (0, 2**62, 12, 2**63 - 1)],
 )
-def test_new_scale_converts_the_reorder_point(
+def test_reorder_point_is_converted_when_the_scale_changes(
     mill: CheckedStore, before: int, point: int, after: int, expected: int
 ) -> None:
     mill.put_item("FLOUR", scale=before)
@@ -132,7 +132,7 @@ def test_reverse_is_rejected_if_the_command_itself_changed_the_scale(mill: Check
 
 
 @each_of(HARMLESS)
-def test_other_item_changes_allow_reverse_and_apply_count(
+def test_item_changes_that_keep_the_unit_do_not_block_reversal_or_stocktake(
     mill: CheckedStore, changes: Changes
 ) -> None:
     count = mill.open_count()
@@ -142,7 +142,7 @@ def test_other_item_changes_allow_reverse_and_apply_count(
     assert mill.apply_count(count).levels[0].on_hand == 12
 
 
-def test_unit_rules_start_with_protocol_3() -> None:
+def test_unit_change_rules_apply_only_from_protocol_3_onward() -> None:
     log = Log()
     log.append(ClusterSettings(2))
     session, numbers = log.open(), iter(range(1, 100))

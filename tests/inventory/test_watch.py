@@ -104,7 +104,7 @@ def test_watch_reads_both_written_and_buffered_rows(busy: CheckedStore) -> None:
         assert changes(busy, after=whole[5].token)[: len(whole) - 6] == whole[6:]
 
 
-def test_change_includes_its_subject(busy: CheckedStore) -> None:
+def test_watch_event_includes_the_record_that_changed(busy: CheckedStore) -> None:
     about = {change.kind: change.subject for change in changes(busy)}
     assert isinstance(about["put_item"], Item)
     assert isinstance(about["delete_location"], Location)
@@ -164,7 +164,7 @@ def test_invalid_watch_options_are_rejected(options: Any) -> None:
         Watch(**options)
 
 
-def test_lagging_watch_raises_watch_compacted_with_oldest_token() -> None:
+def test_watch_that_falls_too_far_behind_raises_with_the_oldest_token() -> None:
     with CheckedStore(limits=Limits(watch_commands=3)) as store:
         token = follow(store.machine)[-1].token
         for _ in range(4):

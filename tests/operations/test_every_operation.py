@@ -90,7 +90,7 @@ def test_every_operation_has_an_example():
 
 
 @every_command
-def test_command_needs_exactly_its_declared_right(name):
+def test_command_requires_exactly_the_permission_it_declares(name):
     for steps in examples(name)[:2]:
         operation = operation_of(steps)
         others = [each for each in RIGHTS if each != operation.right]
@@ -115,7 +115,7 @@ def changed_locations(record):
 
 
 @every_command
-def test_command_is_denied_at_a_foreign_location(name):
+def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name):
     for steps in examples(name):
         operation = operation_of(steps)
         store, record = run_in_store(steps)
@@ -135,7 +135,7 @@ def test_command_is_denied_at_a_foreign_location(name):
 
 
 @every_command
-def test_ledger_has_the_declared_kind_and_reason(name):
+def test_ledger_records_the_declared_kind_and_reason_of_each_operation(name):
     for steps in examples(name):
         operation = operation_of(steps)
         store, record = run_in_store(steps)
@@ -197,7 +197,7 @@ def test_incomplete_declaration_is_rejected():
 
 
 @every_command
-def test_manual_matches_the_declaration(name):
+def test_documentation_lists_each_operation_correctly(name):
     operation, route = operation_of(examples(name)[0]), route_of(name)
     across = operation.across.name.lower().replace("_", " ")
     row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
@@ -337,7 +337,7 @@ def query_examples():
 
 
 @pytest.mark.parametrize("kind", d.QUERIES, ids=lambda kind: kind.__name__)
-def test_query_needs_its_right_and_validates_every_field(kind):
+def test_query_checks_permission_and_validates_every_field(kind):
     found = [each for each in query_examples() if type(each) is kind]
     assert found, f"add {kind.__name__} to the reference model"
     others = make_claims("till", [each for each in RIGHTS if each != kind.right])

@@ -38,7 +38,7 @@ def release(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
 
 
 @pytest.mark.anyio
-async def test_client_computes_correct_stock_from_a_later_server(release: Path) -> None:
+async def test_old_client_computes_correct_stock_with_a_newer_server(release: Path) -> None:
     async with ServerProcesses(1, program=(str(HERE / "later_server.py"),)) as servers:
         arguments = servers.cluster, str(servers.servers[0].place.bind)
         with anyio.fail_after(120):

@@ -95,14 +95,14 @@ both_ways = pytest.mark.parametrize("seen", [in_the_client, for_protocol_2])
         ((), None, []),
     ],
 )
-def test_new_kind_maps_to_the_closest_known_kind(seen, lines, subject, kinds):
+def test_unknown_effect_kind_is_translated_to_the_closest_known_kind(seen, lines, subject, kinds):
     effects = seen(Effect(NEW, Metadata(reference="order"), lines, None, None, subject))
     assert [effect.kind for effect in effects] == kinds
     assert all((each.lines, each.about.reference) == (lines, "order") for each in effects)
 
 
 @both_ways
-def test_stock_copy_applies_both_lines_and_item_of_a_new_kind(seen) -> None:
+def test_client_applies_stock_and_item_changes_from_an_unknown_effect(seen) -> None:
     copy = StockCopy()
     copy.apply(
         history_of(*seen(Effect(NEW, NO_METADATA, MOVED, ITEM, LocationRow("main", True, 1))))
@@ -114,7 +114,9 @@ def test_stock_copy_applies_both_lines_and_item_of_a_new_kind(seen) -> None:
     ("seen", "given", "reason"),
     [(in_the_client, "", "other"), (for_protocol_2, "", "damaged"), (for_protocol_2, "x", "x")],
 )
-def test_substitute_kind_does_not_use_its_default_reason(seen, given: str, reason: str) -> None:
+def test_unknown_effect_does_not_get_the_default_reason_of_an_adjustment(
+    seen, given: str, reason: str
+) -> None:
     (effect,) = seen(Effect(NEW, Metadata(given), MOVED, None, None))
     assert effect.about.reason == reason
 
@@ -129,14 +131,16 @@ def test_substitute_kind_does_not_use_its_default_reason(seen, given: str, reaso
         (Kind.ADJUST, ("other",), [[*decode(encode(MOVED[0])), *["field"] * 9]], None, None),
     ],
 )
-def test_store_rejects_a_row_that_a_client_tolerates(grown: tuple[object, ...]) -> None:
+def test_unknown_row_fields_are_ignored_by_clients_but_rejected_by_the_store(
+    grown: tuple[object, ...],
+) -> None:
     (row,) = history_of(grown).rows
     assert effects_of(row) == (Effect(Kind.ADJUST, Metadata("other"), MOVED, None, None),)
     with pytest.raises(StorageError):
         decode_effects(row.seq, row.body)
 
 
-def test_store_rejects_an_outcome_that_a_client_tolerates() -> None:
+def test_unknown_outcome_fields_are_ignored_by_clients_but_rejected_by_the_store() -> None:
     grown = encode([*decode(encode(Accepted(1, 1))), *["field"] * 9])
     assert decode_outcome(grown) == Accepted(1, 1)
     with pytest.raises(StorageError):
@@ -164,7 +168,7 @@ def test_rejection_from_a_later_release_is_raised_without_detail() -> None:
     assert raised.value.seq == 5
 
 
-def test_unknown_states_are_shown_as_open_with_no_reserved_lines() -> None:
+def test_reservation_in_an_unknown_state_is_shown_as_open_and_empty() -> None:
     outcome = encode(Accepted(1, 1, reservations=(reservation(NEW),)))
     (row,) = decode_recorded(outcome_for_protocol_2(outcome)).reservations
     found = calls.commit(1).value(outcome)
@@ -182,7 +186,7 @@ def test_unknown_states_are_shown_as_open_with_no_reserved_lines() -> None:
         calls.commit(1).value(closed)
 
 
-def test_protocol_2_client_gets_the_message_of_a_newer_reason() -> None:
+def test_old_client_gets_a_message_for_an_unknown_rejection_reason() -> None:
     coded = CodedRejection(1, 1, "stale_version", Reason.UNIT_CHANGED, ("A",))
     assert (
         "unit of 'A' has changed" in decode_recorded(outcome_for_protocol_2(encode(coded))).message

@@ -134,7 +134,7 @@ def test_dissolved_clusters_are_listed_oldest_first(tmp_path: Path) -> None:
     assert remembered(tmp_path / "nowhere") == ()
 
 
-def test_unreadable_successor_is_treated_as_unknown(tmp_path: Path) -> None:
+def test_archive_with_an_unreadable_successor_file_is_still_listed(tmp_path: Path) -> None:
     data_dir = directory(tmp_path / "node")
     set_aside(data_dir, GONE)
     (data_dir / FOLDER / "successor").write_text("who knows")

@@ -12,7 +12,7 @@ def noting(answers: list[tuple[str, Any, int]], who: str) -> Callable[[Any, int]
     return lambda result, now: answers.append((who, result, now))
 
 
-def test_requests_during_a_job_share_the_next_run() -> None:
+def test_requests_that_arrive_during_a_job_are_combined_into_one_new_job() -> None:
     jobs = BackgroundJobs(limit=10)
     answers: list[tuple[str, Any, int]] = []
     started: list[bytes] = []

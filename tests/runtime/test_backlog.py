@@ -91,7 +91,7 @@ async def test_backup_omits_uncommitted_command(
 
 
 @pytest.mark.parametrize("kind", ["sole voter", "shared log"])
-async def test_backup_without_applied_file_uses_journal_if_no_quorum_is_needed(
+async def test_backup_of_a_single_server_includes_the_whole_journal(
     kind: str, tmp_path: Path
 ) -> None:
     """Earlier releases write no mark, and a power failure may lose it."""
@@ -103,7 +103,7 @@ async def test_backup_without_applied_file_uses_journal_if_no_quorum_is_needed(
     assert (saved.seq, saved.warning) == (SEQ, "")
 
 
-async def test_backup_warns_if_applied_file_is_damaged_in_a_three_voter_cluster(
+async def test_backup_warns_if_it_cannot_tell_which_entries_are_committed(
     tmp_path: Path,
 ) -> None:
     async with selling(tmp_path, 3) as (servers, till):
@@ -142,7 +142,7 @@ async def test_verify_covers_unflushed_entries(tmp_path: Path) -> None:
     assert "cannot be read from the journal" in verify(directory).warning
 
 
-async def test_verify_finds_that_the_log_lost_an_unflushed_record(tmp_path: Path) -> None:
+async def test_verify_detects_that_the_shared_log_lost_a_recent_record(tmp_path: Path) -> None:
     service = MemoryLogService()
     async with selling(tmp_path, 1, log=service.open) as (servers, till):
         servers[0]._engine.machine.flush()
@@ -154,7 +154,7 @@ async def test_verify_finds_that_the_log_lost_an_unflushed_record(tmp_path: Path
     assert "has lost record" in await compare_with_log(store, service.open)
 
 
-async def test_restart_without_a_leader_preserves_the_applied_file(tmp_path: Path) -> None:
+async def test_restart_without_a_leader_keeps_the_record_of_applied_entries(tmp_path: Path) -> None:
     async with selling(tmp_path, 3) as (servers, _):
         directory = killed(tmp_path, servers[0])
     async with MemoryCluster(directory.parent).server(0) as alone:
@@ -162,7 +162,7 @@ async def test_restart_without_a_leader_preserves_the_applied_file(tmp_path: Pat
         assert back_up(directory, tmp_path / "backup").seq == SEQ
 
 
-async def test_applied_mark_of_another_history_is_replaced(tmp_path: Path) -> None:
+async def test_server_overwrites_an_applied_file_from_another_cluster(tmp_path: Path) -> None:
     async with selling(tmp_path, 1):
         pass
     blank = tmp_path / "blank" / "node-0"

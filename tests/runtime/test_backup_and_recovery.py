@@ -67,7 +67,7 @@ async def test_backup_works_while_the_server_runs(tmp_path: Path) -> None:
         assert saved.digest == (await till.digest()).value
 
 
-async def test_recover_continues_from_one_server_with_all_its_data(tmp_path: Path) -> None:
+async def test_recovery_from_one_server_keeps_all_its_data(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path)
     digest = await sold_some(shop)
     old = shop.server(2)
@@ -230,7 +230,7 @@ async def test_recovery_does_not_replace_a_directory_created_meanwhile(
     shop, node = await interrupted(tmp_path, monkeypatch)
     (node / "journal").mkdir(parents=True)
     for _ in range(2):
-        with pytest.raises(ConfigError, match="stop it, move that directory away"):
+        with pytest.raises(ConfigError, match=r"Stop the server, move .* elsewhere"):
             recover(node)
     with pytest.raises(ConfigError, match="was interrupted"):
         await shop.server(0).__aenter__()

@@ -93,7 +93,7 @@ async def test_server_rechecks_for_a_recovery_after_locking(
             await MemoryCluster(node.parent, expect=1).server(0).__aenter__()
     assert begun
     assert not (node / "store.sqlite3").exists(), "the server must not create a store"
-    with pytest.raises(ConfigError, match="move that directory away"):
+    with pytest.raises(ConfigError, match=r"Stop the server, move .* elsewhere"):
         recover(node)
     node.rename(node.parent / "elsewhere")
     assert recover(node).seq == 2
@@ -186,7 +186,7 @@ def test_failed_rename_leaves_no_temporary_files(
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
-def test_full_disk_error_is_worded_for_a_command(
+def test_full_disk_error_does_not_advise_restarting_a_server(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """These commands run no server, so the error must not advise restarting one."""

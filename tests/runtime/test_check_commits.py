@@ -49,7 +49,7 @@ async def test_read_only_credential_can_check_commits(shared: bool) -> None:
             await boss.check_commits(timeout=1)
 
 
-async def test_check_commits_on_older_server_fails_only_if_an_entry_is_stuck(
+async def test_commit_check_on_an_older_server_fails_only_if_an_entry_is_stuck(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(control.Control, "_on_admin_request", control.Control._decide_admin_request)

@@ -388,7 +388,7 @@ async def test_datagram_flood_is_dropped_and_counted(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_cancellation_also_transfers_leadership(
+async def test_leader_transfers_leadership_when_its_task_is_cancelled(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     shop = MemoryCluster(tmp_path)

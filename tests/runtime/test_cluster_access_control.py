@@ -91,7 +91,7 @@ async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path
         Cluster("shop", data_dir=tmp_path / "node", key=path)
 
 
-async def test_revocation_holds_across_leadership_transfer_and_restart(tmp_path: Path) -> None:
+async def test_revocation_survives_a_leadership_transfer_and_a_restart(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
     async with (
         running(*[shop.server(number) for number in range(3)]) as servers,
@@ -131,7 +131,7 @@ async def test_revocation_holds_across_leadership_transfer_and_restart(tmp_path:
             await again.ship({"MUG": 1})
 
 
-async def test_revocation_holds_if_the_leader_crashes_before_replying() -> None:
+async def test_revocation_takes_effect_even_if_the_leader_crashes_before_replying() -> None:
     async with (
         testing.MemoryCluster(key=KEY) as shop,
         shop.client("boss") as boss,
@@ -167,7 +167,7 @@ async def test_revocation_holds_if_the_leader_crashes_before_replying() -> None:
         assert [leader.cluster.status().seq] == revoked_at
 
 
-async def test_key_rotation_under_load_fails_no_call(tmp_path: Path) -> None:
+async def test_no_request_fails_during_a_key_rotation(tmp_path: Path) -> None:
     """The rotation takes three steps, and one server is down for part of it."""
     shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
     old, new = key_print(KEY), key_print(NEW_KEY)

@@ -135,7 +135,7 @@ async def test_wrong_key_is_reported_by_client_and_server(
 
 
 @on_asyncio
-async def test_client_raises_no_server_if_none_is_running(tmp_path: Path) -> None:
+async def test_client_raises_an_error_if_no_server_is_running(tmp_path: Path) -> None:
     shop = LoopbackCluster(tmp_path)
     async with shop.client(timeout=0.5) as inventory:
         with pytest.raises(NoServer, match="No server of the cluster 'shop' answers"):

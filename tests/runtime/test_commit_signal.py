@@ -29,7 +29,7 @@ async def wakes_loop(committed: CommitSignal) -> bool:
     return False
 
 
-async def test_fast_commit_is_awaited_without_a_wakeup(committed: CommitSignal) -> None:
+async def test_fast_commit_does_not_need_to_wake_the_event_loop(committed: CommitSignal) -> None:
     committed.expect()
     committed.put(1)
     assert committed.wait()
@@ -37,7 +37,7 @@ async def test_fast_commit_is_awaited_without_a_wakeup(committed: CommitSignal) 
     assert not await wakes_loop(committed)
 
 
-async def test_slow_commit_switches_to_socket_wakeups(
+async def test_slow_commit_wakes_the_loop_through_the_socket(
     committed: CommitSignal,
 ) -> None:
     committed.expect()
@@ -58,7 +58,7 @@ async def test_commit_wakes_the_loop_after_the_wait_is_abandoned(committed: Comm
     assert await wakes_loop(committed)
 
 
-async def test_no_commit_is_lost_between_wait_and_wakeup(committed: CommitSignal) -> None:
+async def test_event_loop_never_misses_a_finished_commit(committed: CommitSignal) -> None:
     """Whenever the other thread finishes, either `wait` sees the commit or the loop is woken."""
     for ticket in range(200):
         committed.expect()

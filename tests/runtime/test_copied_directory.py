@@ -51,7 +51,7 @@ async def startup_error(copy: Cluster) -> str:
 
 
 @both_loops
-async def test_copy_of_a_running_server_does_not_start(
+async def test_server_does_not_start_on_a_copy_of_a_running_servers_directory(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Each process reports the other's address, and the original keeps running."""
@@ -79,7 +79,7 @@ async def test_copy_of_a_running_server_does_not_start(
         assert all(each.leader is not None for each in servers)
 
 
-async def test_rejected_copy_joins_after_its_directory_is_emptied(tmp_path: Path) -> None:
+async def test_duplicate_server_can_join_after_its_directory_is_emptied(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,):
         shutil.copytree(tmp_path / "node-0", tmp_path / "node-1")
@@ -91,7 +91,9 @@ async def test_rejected_copy_joins_after_its_directory_is_emptied(tmp_path: Path
             assert second.node_id != first.node_id
 
 
-async def test_copy_starts_once_the_original_has_stopped(tmp_path: Path) -> None:
+async def test_copied_data_directory_is_usable_once_the_original_server_stops(
+    tmp_path: Path,
+) -> None:
     """A data directory can be moved to another machine, but cannot be used in two places."""
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,), shop.client() as inventory:
@@ -118,7 +120,9 @@ async def test_identity_check_works_on_real_sockets(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_newer_duplicate_stops_when_partition_heals(tmp_path: Path) -> None:
+async def test_newer_of_two_servers_with_the_same_id_stops_when_they_reconnect(
+    tmp_path: Path,
+) -> None:
     """The copy was partitioned during its identity check, so it started normally."""
     network = CutNetwork()
     shop = MemoryCluster(

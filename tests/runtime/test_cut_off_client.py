@@ -45,7 +45,7 @@ async def _sell(inventory: InventoryClient, count: int) -> None:
         await inventory.ship({"MUG": 1}, reference="till")
 
 
-async def test_cut_off_client_writes_through_followers() -> None:
+async def test_client_that_cannot_reach_the_leader_writes_through_followers() -> None:
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:
         network.servers = {server.address for server in cluster.servers}
@@ -71,7 +71,7 @@ async def test_cut_off_client_writes_through_followers() -> None:
                 await anyio.sleep(0.01)
 
 
-async def test_leader_learns_the_key_of_a_forwarded_command(monkeypatch) -> None:
+async def test_forwarded_command_tells_the_leader_which_cluster_key_was_used(monkeypatch) -> None:
     """The leader needs it to deny a dropped key that the follower still accepts."""
     network, key, seen = Firewall(), new_key(), []
     on_request = ClientHandler.on_request
@@ -114,7 +114,7 @@ class _NewerCall(Call[None]):
         return b"\xff of a later release"
 
 
-async def test_cut_off_client_receives_the_leaders_rejection() -> None:
+async def test_client_that_cannot_reach_the_leader_still_receives_rejections() -> None:
     """Otherwise the client would time out without knowing the outcome."""
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:

@@ -122,7 +122,9 @@ def alarmed(caplog: pytest.LogCaptureFixture) -> set[str]:
 
 
 @pytest.mark.parametrize("storage", ["journal", "memory"])
-async def test_unused_cluster_dissolves_into_the_used_one(tmp_path: Path, storage: str) -> None:
+async def test_empty_cluster_dissolves_and_joins_the_cluster_that_has_data(
+    tmp_path: Path, storage: str
+) -> None:
     split = SplitNetwork(tmp_path, storage=storage)
     async with two_clusters(split) as (north, south), split.client() as inventory:
         await inventory.put_item("MUG")
@@ -139,7 +141,9 @@ async def test_unused_cluster_dissolves_into_the_used_one(tmp_path: Path, storag
     assert (kept / "store.sqlite3").exists() is (storage == "journal")
 
 
-async def test_lower_cluster_id_survives_when_both_are_unused(tmp_path: Path) -> None:
+async def test_cluster_with_the_lower_id_survives_if_both_clusters_are_empty(
+    tmp_path: Path,
+) -> None:
     split = SplitNetwork(tmp_path)
     async with two_clusters(split) as (north, south):
         stays = min(cluster_of(north[0]), cluster_of(south[0]))
@@ -147,7 +151,7 @@ async def test_lower_cluster_id_survives_when_both_are_unused(tmp_path: Path) ->
         await eventually(lambda: are_one([*north, *south], stays))
 
 
-async def test_two_used_clusters_stay_separate_and_log_an_error(
+async def test_two_clusters_with_data_stay_separate_and_log_an_error(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     split = SplitNetwork(tmp_path)
@@ -174,7 +178,9 @@ async def started(split: SplitNetwork, *addresses: Address) -> AsyncIterator[lis
         yield [await stack.enter_async_context(split.server(each)) for each in addresses]
 
 
-async def test_returning_straggler_learns_of_the_dissolution(tmp_path: Path) -> None:
+async def test_server_that_was_offline_learns_that_its_cluster_was_dissolved(
+    tmp_path: Path,
+) -> None:
     """The other servers remember the dissolved cluster even though they have all restarted."""
     split = SplitNetwork(tmp_path)
     async with two_clusters(split) as (north, south), split.client() as inventory:
@@ -205,7 +211,7 @@ async def test_single_server_cluster_dissolves(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_ready_and_serve_keep_working_across_a_dissolution(
+async def test_ready_and_serve_methods_still_work_after_the_cluster_dissolves(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The `Cluster` object stays the same, and the dissolution is logged."""

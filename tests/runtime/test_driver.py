@@ -326,7 +326,7 @@ async def test_slow_disk_does_not_block_the_loop() -> None:
         await bench.until("persisted", 5)
 
 
-async def test_finished_commit_is_noticed_in_a_turn_that_writes_nothing() -> None:
+async def test_driver_notices_a_finished_commit_even_if_it_has_nothing_to_write() -> None:
     """The completion of an earlier write must not go unnoticed until the next datagram arrives."""
     async with Bench() as bench:
         await bench.until("received", b"beacon")
@@ -439,7 +439,7 @@ async def test_driver_runs_background_job_and_delivers_its_result() -> None:
         assert results == [42]
 
 
-async def test_snapshot_install_waits_for_a_job_that_has_not_started() -> None:
+async def test_snapshot_is_not_installed_until_scheduled_jobs_have_run() -> None:
     """Otherwise the scheduled checkpoint would find a closed store and stop the server."""
     done: list[str] = []
 
@@ -540,7 +540,7 @@ async def test_log_messages_of_the_final_turn_are_delivered() -> None:
     assert any("can no longer receive announcements" in text for text in warnings)
 
 
-async def test_first_failure_is_reported_and_no_turn_follows() -> None:
+async def test_driver_reports_the_first_failure_and_stops() -> None:
     """A turn by a second task would hide the real cause with "the store is closed"."""
     async with Bench() as bench:
         await bench.until("turn")

@@ -38,7 +38,7 @@ async def rotate(shop, *, add=True):
         await chief.drop_key(OLD, confirmed=True)
 
 
-async def test_relay_with_only_the_dropped_key_stops(tmp_path):
+async def test_shared_log_server_stops_if_its_only_key_was_dropped(tmp_path):
     shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=MemoryLogService().open)
     async with running(shop.server(0)):
         async with running(shop.server(1)) as (stopped,):
@@ -54,7 +54,7 @@ async def test_relay_with_only_the_dropped_key_stops(tmp_path):
 
 
 @pytest.mark.parametrize("shared_log", [True, False])
-async def test_server_with_both_keys_discards_the_dropped_one(shared_log, tmp_path):
+async def test_server_with_old_and_new_keys_discards_the_dropped_key(shared_log, tmp_path):
     # The leader forgets a silent learner after `link_idle_us`.
     config = evolve(quick(), timing=evolve(quick().timing, link_idle_us=500_000, beacon_us=100_000))
     log = MemoryLogService().open if shared_log else None
@@ -84,7 +84,7 @@ async def test_dropped_key_cannot_be_added_again(tmp_path):
             await chief.add_key(OLD)
 
 
-async def test_drop_key_rejects_credentials_and_the_key_in_use(tmp_path):
+async def test_drop_key_rejects_a_credential_or_the_active_key(tmp_path):
     shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
     operator = make_credential(OLD, make_claims("operator", "operate"))
     async with running(shop.server(0)):
@@ -94,7 +94,7 @@ async def test_drop_key_rejects_credentials_and_the_key_in_use(tmp_path):
                     await client._admin_request("drop_key", None, None, name=key_print(OLD))
 
 
-async def test_relay_rejects_new_key_until_it_has_read_the_log(tmp_path):
+async def test_server_rejects_a_new_key_until_it_has_read_the_shared_log(tmp_path):
     """Otherwise a holder of the dropped key could add a key that survives the drop."""
     service = MemoryLogService()
     shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=service.open)

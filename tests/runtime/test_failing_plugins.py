@@ -121,7 +121,7 @@ class Lost:
         raise OSError("closed by peer")
 
 
-async def test_failing_discovery_stops_no_server(
+async def test_servers_keep_running_if_discovery_fails(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     made: list[Lost] = []

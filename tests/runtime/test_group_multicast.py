@@ -95,7 +95,7 @@ async def test_network_without_multicast_is_reported(
             assert grouped(leader_of(servers)) == 0
 
 
-async def test_group_is_not_used_on_a_network_with_a_small_mtu(
+async def test_multicast_is_not_used_on_a_network_with_a_small_mtu(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Links fall back to small datagrams, to and from the client as well."""
@@ -126,7 +126,7 @@ async def test_group_is_not_used_on_a_network_with_a_small_mtu(
             assert grouped(leader_of(servers)) == 0
 
 
-async def test_server_that_cannot_join_the_group_uses_its_links(
+async def test_server_falls_back_to_unicast_if_it_cannot_join_the_multicast_group(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     shop = MemoryCluster(tmp_path, multicast="group", expect=4)
@@ -143,7 +143,9 @@ async def test_server_that_cannot_join_the_group_uses_its_links(
     with caplog.at_level(logging.WARNING, "distinv"):
         servers = [shop.server(0, transport=make), *(shop.server(each) for each in (1, 2, 3))]
         async with running(*servers), shop.client() as inventory:
-            assert "cannot join; this server will receive over its links instead" in caplog.text
+            assert (
+                "cannot join; this server will receive messages by unicast instead" in caplog.text
+            )
             await inventory.put_item("a")
             hearing = 3 if leader_of(servers) is servers[0] else 2
             await work_until(inventory, lambda: grouped(leader_of(servers)) == hearing)
@@ -151,7 +153,7 @@ async def test_server_that_cannot_join_the_group_uses_its_links(
             await eventually(lambda: servers[0].status().applied >= applied)
 
 
-async def test_group_strategy_works_on_a_transport_without_groups(tmp_path: Path) -> None:
+async def test_cluster_works_if_the_transport_does_not_support_multicast(tmp_path: Path) -> None:
     class Bare:
         """A transport with only the required methods."""
 

@@ -42,7 +42,7 @@ def test_servers_and_clients_run_in_trio_guest_mode(tmp_path: Path) -> None:
     assert found == [3]
 
 
-def test_guest_cannot_use_the_hosts_client() -> None:
+def test_trio_guest_cannot_use_a_client_opened_by_the_asyncio_host() -> None:
     """The mistake is detected even though the guest shares the host's thread and loop."""
     refused = []
 
@@ -60,7 +60,7 @@ def test_guest_cannot_use_the_hosts_client() -> None:
     assert refused
 
 
-def test_host_cannot_use_the_guests_client() -> None:
+def test_asyncio_host_cannot_use_a_client_opened_in_trio_guest_mode() -> None:
     async def host() -> None:
         opened: asyncio.Future[InventoryClient] = asyncio.get_running_loop().create_future()
         enough = trio.Event()

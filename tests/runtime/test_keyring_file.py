@@ -47,7 +47,7 @@ def test_keyring_file_is_not_written_until_the_key_changes(tmp_path: Path) -> No
         (("add", "use", "drop"), [NEW]),
     ],
 )
-def test_saved_keyring_is_used_with_either_startup_key(
+def test_saved_keyring_is_used_whether_the_old_or_new_key_is_configured(
     tmp_path: Path, steps: tuple[str, ...], keys: list[bytes]
 ) -> None:
     changed(tmp_path, *steps)

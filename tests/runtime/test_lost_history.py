@@ -121,7 +121,7 @@ class TestSharedLog:
         return jumping_clock("asyncio")
 
     @pytest.mark.parametrize("sales", [0, 12])
-    async def test_client_that_saw_lost_sales_is_rejected(self, sales):
+    async def test_client_is_rejected_if_a_restore_lost_its_sales(self, sales):
         async with shop() as (site, service), AsyncExitStack() as stack:
             backup = copy_of(service)
             tills = [await stack.enter_async_context(site.client()) for _ in range(3)]
@@ -139,7 +139,7 @@ class TestSharedLog:
                 assert await fresh.available("MUG") == 100
 
     @pytest.mark.parametrize("restored", [True, False])
-    async def test_client_history_is_checked_against_the_ledger_after_compaction(self, restored):
+    async def test_client_detects_lost_history_even_after_log_compaction(self, restored):
         async with shop(log_keep_entries=3) as (site, service), site.client() as till:
             backup = copy_of(service)
             await till.ship({"MUG": 1})
@@ -153,7 +153,7 @@ class TestSharedLog:
             else:
                 assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
 
-    async def test_reissued_session_id_is_rejected_under_protocol_2(self, monkeypatch):
+    async def test_protocol_2_client_is_rejected_if_its_session_id_was_reused(self, monkeypatch):
         """Protocol 2 servers send no marks, and a session's id is its position in the log."""
         monkeypatch.setattr(Histories, "marked", lambda self, messages: messages)
         monkeypatch.setattr(Histories, "mark", lambda self: b"")
@@ -175,13 +175,13 @@ class TestSharedLog:
                 booked = await fresh.ledger(sku="MUG", since=4)
                 assert [entry.actor for entry in booked] == ["till"] * confirmed
 
-    async def test_client_continues_if_nothing_it_saw_was_lost(self):
+    async def test_client_continues_after_a_restore_that_lost_no_data(self):
         async with shop() as (site, service), site.client() as till:
             await till.ship({"MUG": 1})
             await go_back(site, copy_of(service))
             assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
 
-    async def test_lost_session_key_does_not_resolve_to_another_sale(self):
+    async def test_session_key_lost_in_a_restore_never_matches_another_sale(self):
         async with shop() as (site, service):
             backup = copy_of(service)
             keys = []
@@ -195,7 +195,7 @@ class TestSharedLog:
                     with pytest.raises(OutcomeUnknown):
                         await fresh.resolve(key)
 
-    async def test_live_stock_and_running_watch_fail_after_restore(self):
+    async def test_restore_makes_existing_watches_and_live_stock_views_fail(self):
         async with shop() as (site, service), site.client() as client, LiveStock(client) as stock:
             backup = copy_of(service)
             changes = client.watch(after=3)
@@ -210,7 +210,7 @@ class TestSharedLog:
                 stock.available("MUG")
 
     @pytest.mark.parametrize("sales", [0, 12])
-    async def test_saved_watch_token_fails_only_if_its_change_is_lost(self, sales):
+    async def test_saved_watch_token_stays_valid_unless_its_change_was_lost(self, sales):
         async with shop() as (site, service):
             backup = copy_of(service)
             async with site.client() as client:
@@ -226,7 +226,7 @@ class TestSharedLog:
                 assert (await anext(changes)).seq == 4
 
     @pytest.mark.parametrize("idle", [False, True])
-    async def test_client_does_not_move_to_a_copy(self, idle):
+    async def test_client_does_not_fail_over_to_a_copy_of_its_cluster(self, idle):
         async with shop() as (site, service), site.client() as till:
             await till.ship({"MUG": 1})
             copy = copy_of(service)
@@ -246,7 +246,9 @@ class TestSharedLog:
                 assert await staging.available("TEA") == 100
 
     @pytest.mark.parametrize("servers_meet", [False, True])
-    async def test_client_of_the_copy_does_not_move_to_the_original(self, servers_meet):
+    async def test_client_of_a_copied_cluster_does_not_fail_over_to_the_original(
+        self, servers_meet
+    ):
         """The copied log still lists the original's servers."""
         async with shop() as (site, service), AsyncExitStack() as stack:
             if not servers_meet:
@@ -261,7 +263,7 @@ class TestSharedLog:
             async with site.client(LIVE) as till:
                 assert await till.available("MUG") == 100
 
-    async def test_outage_is_not_a_history_mismatch_if_another_cluster_has_same_name(self):
+    async def test_outage_is_not_mistaken_for_data_loss_if_two_clusters_share_a_name(self):
         async with shop() as (site, _), site.client() as client:
             await client.ship({"MUG": 1})
             await site.start(COPY, copy_of())
@@ -272,7 +274,7 @@ class TestSharedLog:
                 await client.level("MUG")
             assert caught.type is NoServer
 
-    async def test_servers_and_doctor_report_a_copy(self, caplog):
+    async def test_servers_and_doctor_command_report_a_duplicate_cluster(self, caplog):
         async with shop() as (site, service):
             await site.start(COPY, copy_of(service))
             await anyio.sleep(1)
@@ -282,7 +284,7 @@ class TestSharedLog:
             problems = [each.text for each in diagnose("shop", [reply]) if not each.good]
             assert any("different histories" in text for text in problems)
 
-    async def test_relays_of_one_log_report_no_copy(self):
+    async def test_servers_on_the_same_log_are_not_reported_as_duplicate_clusters(self):
         async with MemoryCluster(3, log=copy_of().open) as cluster, cluster.client() as client:
             await client.put_item("MUG")
             for server in cluster.servers:
@@ -313,7 +315,7 @@ class TestBuiltInLog:
         return serving
 
     @pytest.mark.parametrize("way", ["restore", "recover"])
-    async def test_numbers_of_the_lost_history_are_not_issued_again(self, way, serving, tmp_path):
+    async def test_restored_cluster_does_not_reuse_seqs_or_ids(self, way, serving, tmp_path):
         async with serving(tmp_path / "old") as client:
             await client.put_item("MUG")
             kept = await client.receive({"MUG": 100})
@@ -408,7 +410,7 @@ def test_watch_token_fails_after_store_file_is_rolled_back(tmp_path):
             next(store.watch(after=token))
 
 
-def test_watch_token_in_a_lost_ledger_row_fails_even_without_later_rows(tmp_path):
+def test_watch_cannot_resume_from_a_lost_row_at_the_end_of_the_ledger(tmp_path):
     path = tmp_path / "shop.db"
     with InventoryStore(path) as store:
         store.put_item("MUG")
@@ -426,7 +428,7 @@ def test_watch_token_in_a_lost_ledger_row_fails_even_without_later_rows(tmp_path
             next(store.watch(after=token))
 
 
-def test_watch_token_of_a_lost_expiry_fails_although_its_seq_exists(tmp_path):
+def test_watch_cannot_resume_from_an_expiry_lost_in_a_rollback(tmp_path):
     path, now_us = tmp_path / "shop.db", 1_800_000_000_000_000
     with InventoryStore(path, clock=lambda: now_us) as store:
         store.put_item("MUG")

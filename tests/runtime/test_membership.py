@@ -123,7 +123,7 @@ async def test_unconfirmed_leave_raises_outcome_unknown(
         )
         with monkeypatch.context() as patch:
             patch.setattr(Leaving, "on_removed", lambda self, source: None)
-            with pytest.raises(OutcomeUnknown, match="may have lost its vote"):
+            with pytest.raises(OutcomeUnknown, match="may still take effect"):
                 await leaver.leave(timeout=0.3)
             await eventually(lambda: not leader._engine.node.is_voter(leaver.node_id))
         with within():

@@ -87,7 +87,7 @@ def test_recovery_leaves_no_root_owned_lock(state: Path, node: Path) -> None:
     assert owners(state) == {(SERVICE, SERVICE)}
 
 
-def test_service_sees_a_recovery_that_root_did_not_finish(
+def test_service_user_detects_an_interrupted_recovery_started_by_root(
     node: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def interrupt(data_dir: Path) -> None:

@@ -18,7 +18,7 @@ def anyio_backend():
     return "asyncio", {"use_uvloop": True}
 
 
-async def test_immediately_due_alarm_can_be_rescheduled():
+async def test_alarm_with_zero_delay_can_be_rescheduled():
     with closing(Alarm()) as alarm, anyio.move_on_after(30) as patience:
         alarm.set(0)
         alarm.set(0.002)

@@ -34,7 +34,7 @@ require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inve
 
 _encode = msgspec.msgpack.Encoder().encode
 _FEW_LINES = 100
-"""A command with at most this many lines cannot exceed the size limits on its effects."""
+"""Commands with up to this many lines are too small to exceed the size limits on effects."""
 
 
 class Execution:
@@ -64,7 +64,7 @@ class Execution:
         self.seq = seq
         """The last seq that was assigned."""
         self.skipped_to = 0
-        """End of the seq range that a restore skipped; see `numbering`."""
+        """The last seq that a restore skipped; see `numbering`."""
         self.time_us = time_us
         """Current log time. The caller updates it before applying an entry."""
         self.protocol = protocol
@@ -76,11 +76,12 @@ class Execution:
         """Transaction of the last accepted command, or None if that command was a replay."""
 
     def expire(self) -> None:
-        """Expire due reservations in order of (deadline, id), under the seq of the last command.
+        """Expire the reservations whose deadline has passed, in order of (deadline, id).
 
-        After an outage, every reservation may be due at once. One entry expires only a limited
-        number of them. The rest expire with later entries, and `holds` treats them as expired in
-        the meantime.
+        The expiries are recorded under the seq of the last command. After an outage, all
+        reservations may be overdue at once, but each log entry expires only a limited number. Later
+        entries expire the rest. Until then, the `holds` module treats overdue reservations as
+        expired.
         """
         if self._next_due() is None:
             return
@@ -176,7 +177,10 @@ class Execution:
         if transaction is None:
             record = self._tables.ledger.record(accepted.seq)
             if record is None:
-                message = f"the store is damaged: a key refers to missing ledger row {accepted.seq}"
+                message = (
+                    "the store is damaged: an idempotency key refers to ledger row "
+                    f"{accepted.seq}, which is missing"
+                )
                 raise StorageError(message)
             return replayed_outcome(record)
         locations = transaction.locations
@@ -190,11 +194,11 @@ class Execution:
         return with_subjects(whole, transaction.subjects) if transaction.subjects else whole
 
     def emit_pending_signals(self, last: str = "") -> None:
-        """Emit the pending threshold signals of all items after the SKU `last`.
+        """Emit the pending threshold signals of all items whose SKU sorts after `last`.
 
-        Like expiries, these signals get their own rows after the last command. Under protocol 1, a
-        command signaled only the first thousand items, and the others were signaled when their
-        stock next changed.
+        Like expiries, these signals are stored in separate ledger rows after the last command.
+        Under protocol 1, a command emitted signals for only the first thousand items. Each
+        remaining item got its signal when its stock next changed.
         """
         more = True
         while more:

@@ -143,7 +143,10 @@ def _change(transaction: Transaction, row: ReservationRow, **fields: Any) -> Res
 def _shifts(
     transaction: Transaction, row: ReservationRow, on_hand: int, reserved: int, committed: int
 ) -> list[Shift]:
-    """Return a level shift for each line: its quantity times the given factors (-1, 0 or 1)."""
+    """Return the stock change for each line of a reservation.
+
+    `on_hand`, `reserved` and `committed` are factors (-1, 0 or 1) for the line's quantity.
+    """
     level = transaction.tables.level
     return [
         (level(sku, location), on_hand * quantity, reserved * quantity, committed * quantity)

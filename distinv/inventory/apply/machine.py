@@ -122,12 +122,15 @@ class Applied(NamedTuple):
     result: bytes
     """The encoded outcome, or empty if there is none or it is no longer stored."""
     kind: str
-    """One of opened, result, expired, gap, closed or dropped (a duplicate with no result)."""
+    """The kind of result: "opened", "result", "expired", "gap", "closed" or "dropped".
+
+    "dropped" means that the command is a duplicate whose result is no longer stored.
+    """
 
 
 _encode = msgspec.msgpack.Encoder().encode
 _ENVELOPE_BYTES = 1_000
-"""Generous allowance for the parts of a message other than the query result."""
+"""Bytes reserved for everything in a message except the query result. This is an overestimate."""
 _DROPPED_KEYS_MAX = 1_000
 """Maximum number of dropped keys to remember, enough for nineteen years of weekly rotations."""
 _DIGEST_QUERY = encode_query(DigestQuery())
@@ -151,23 +154,26 @@ class StateMachine:
         self._changed = False
         """Whether an entry was applied since the last flush.
 
-        The transaction begins only with the first write, because SQLite cannot reset its
-        write-ahead log while a transaction is open.
+        This does not imply an open transaction. The transaction is delayed until the first write,
+        because SQLite cannot reset its write-ahead log while a transaction is open.
         """
         self._written_ahead = 0
         """Number of rows already written in the open transaction."""
         self._checkpointing = False
         """Whether a checkpoint is running.
 
-        The first transaction after the checkpoint resets the write-ahead log, so no transaction may
-        be left open in the meantime.
+        No transaction may stay open during a checkpoint, because SQLite resets the write-ahead log
+        only when a new transaction begins afterwards.
         """
         self._changes_checkpointed = 0
         self._digest: Digest | None = None
         """The last computed digest, which stays valid until the next command."""
         self._file = None if path == MEMORY else StoreFile(path)
         self._durable_file = self._file if durable else None
-        """The store's file if the store is durable, otherwise None. Each flush checks its path."""
+        """The store's file, or None if the store is not durable.
+
+        Each flush checks that the file has not been moved or deleted.
+        """
         try:
             self._database = open_database(path, durable=durable)
             if self._file is not None:
@@ -187,11 +193,11 @@ class StateMachine:
         if state.protocol > 1:
             limits = with_shared_limits(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
-        """The limits in force. The log's `ClusterSettings`, if any, determine the shared limits.
+        """The current limits. `ClusterSettings` entries in the log override the shared limits.
 
-        If the limits have their default values, this is the same `LIMITS` object that is used to
-        validate incoming commands. A lookup in the decode cache then does not have to compare sixty
-        fields.
+        If all limits have their default values, this is the `LIMITS` object itself. Incoming
+        commands are validated with that same object, so the decode cache can compare by identity
+        instead of comparing sixty fields.
         """
         self.position = state.position
         self._voters = (state.voters_index, state.voters_ballot, state.voters)
@@ -202,7 +208,7 @@ class StateMachine:
         self.dropped_keys = state.dropped_keys
         self._keys_recorded_from = state.keys_recorded_from
         self._marked_protocol = state.protocol
-        """The protocol version that the file's schema version corresponds to."""
+        """The protocol version for which the file's schema version was last set."""
         self._keys = KeyTable(self._tables, limits, state)
         self._execution = Execution(
             self._tables, self._keys, limits, state.seq, state.time_us, state.protocol
@@ -342,9 +348,10 @@ class StateMachine:
         self._sessions.shrink()
 
     def _revoke(self, command: Revocation) -> None:
-        """Revoke or reinstate a credential name.
+        """Revoke or reinstate the credentials with a given name.
 
-        Revoking closes the name's open sessions, so their later commands in the log have no effect.
+        Revoking also closes all sessions that were opened under that name. Later commands from
+        those sessions have no effect.
         """
         name = command.name
         if not command.revoked:
@@ -362,10 +369,11 @@ class StateMachine:
 
     @property
     def voters(self) -> tuple[int, Ballot, VoterSet] | None:
-        """The index and ballot of the voter set entry in force at `position`, and the set itself.
+        """The current voter set, as (index, ballot, voters).
 
-        This is None if no voters were set, or if the file was written before stores recorded their
-        voters (see `learn_voters`).
+        The index and ballot identify the log entry that set the voters. The property is None if no
+        voters were set. It is also None for an older file that does not record its voters (see
+        `learn_voters`).
         """
         index, ballot, voters = self._voters
         return None if voters is None else (index, ballot, voters)
@@ -376,7 +384,9 @@ class StateMachine:
         The caller finds the set in the log. `index` must not be greater than the current position.
         """
         assert self.voters is None, "the voters are already known"
-        assert index <= self.position.index, "the voter set is not in force yet"
+        assert index <= self.position.index, (
+            "the entry that sets the voters has not been applied yet"
+        )
         with self._guard():
             self._changed = True
             self._voters = index, ballot, voters
@@ -602,11 +612,12 @@ class StateMachine:
         return run
 
     def state_digest(self) -> str:
-        """Return the 32 hex digits that servers compare at the same log position.
+        """Return a digest of the state as 32 hex digits, which servers use to compare their states.
 
-        The digest covers the catalog, levels, sessions, keys and the position. It omits the voters,
-        because nothing is computed from them, the position's hash already covers them, and an older
-        file or server that does not record them still has the same stock.
+        The digest covers the catalog, levels, sessions, keys and the log position. It omits the
+        voters, for three reasons. Nothing is computed from the voters. The hash of the log position
+        already covers them. Older files and servers do not record them, but still have the same
+        stock.
         """
         with self._guard():
             if self._changed or not self.position.index:
@@ -678,10 +689,10 @@ class StateMachine:
     def checkpointer(self) -> Callable[[], Position]:
         """Flush, and return a function that checkpoints the database in a worker thread.
 
-        The function returns the position that is durable in the database file without its
-        write-ahead log. This is the current position, or an older one (initially `ORIGIN`) while
-        readers still use an older state. Log entries up to that position are no longer needed. For
-        an in-memory store, everything that was applied counts as durable.
+        The function returns the log position that the database file durably contains, not counting
+        the write-ahead log. Log entries up to that position are no longer needed. Normally this is
+        the current position. While readers still use an older state, it is an older position
+        (initially `ORIGIN`). For an in-memory store, everything that was applied counts as durable.
 
         If the function raises StorageError, every further call to the machine fails.
         """
@@ -773,9 +784,10 @@ class StateMachine:
 
     @contextmanager
     def _guard(self) -> Iterator[None]:
-        """Make the machine unusable if the block fails, because memory and file may then differ.
+        """Make the state machine unusable if the `with` block raises an exception.
 
-        Later callers get the same error, since one of them may be the first to report it.
+        After such a failure, the state in memory may differ from the file. Later calls raise the
+        same error, because the first caller may not have reported it.
         """
         self._check_usable()
         try:

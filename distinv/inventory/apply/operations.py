@@ -135,7 +135,10 @@ def _put_item(transaction: Transaction, operation: PutItem) -> None:
 def _change_unit(
     transaction: Transaction, cell: ItemCell, operation: PutItem
 ) -> ThresholdRow | None:
-    """Prepare a change of unit or scale, and return the reorder point if it was converted."""
+    """Prepare to change an item's unit or scale.
+
+    Return the converted reorder point, or None if there was nothing to convert.
+    """
     transaction.weight += transaction.tables.count_locations() // 10
     if transaction.tables.has_stock(cell.sku):
         raise OperationRejected(Reason.UNIT_IS_FIXED, cell.sku)

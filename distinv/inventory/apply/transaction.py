@@ -47,7 +47,9 @@ class Transaction(msgspec.Struct):
     time_us: int
     actor: str
     undoable: bool
-    """Whether an undo log is kept, so that the command can be rolled back partway through."""
+    """Whether the transaction keeps an undo log, which allows a partly applied command to be
+    undone.
+    """
     protocol: int
     at: int = 0
     """Index of the operation that is being applied."""
@@ -60,7 +62,10 @@ class Transaction(msgspec.Struct):
     reopened: list[LocationRow] = []
     """Previous state of the locations that the command has made sellable."""
     weight: int = 0
-    """Work done so far, in lines. This includes lines that the command affects indirectly."""
+    """Cost of the command so far, measured in lines.
+
+    Lines that the command affects only indirectly count too.
+    """
     subjects: list[Subject] = []
     """The affected reservations and stocktakes, in their state after each operation."""
     changes: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
@@ -86,7 +91,10 @@ class Transaction(msgspec.Struct):
         item: ItemRow | None = None,
         location: LocationRow | None = None,
     ) -> None:
-        """Record an operation's effect, and apply its validated shifts (one ledger line each)."""
+        """Record an operation's effect, and apply the stock changes in `shifts`.
+
+        The caller must have validated the changes. Each change produces one ledger line.
+        """
         lines: Sequence[LedgerRow] = ()
         if shifts:
             if self.undoable:
@@ -123,7 +131,7 @@ def applies(kind: type[OperationT]) -> Callable[[Apply[OperationT]], Apply[Opera
     reject the operation, it raises `OperationRejected` or `NotFound` before changing anything.
     """
     if kind in APPLY:
-        raise TypeError(f"{kind.__name__} already has a function that applies it")
+        raise TypeError(f"an apply function is already registered for {kind.__name__}")
     return partial(APPLY.setdefault, kind)
 
 

@@ -1,8 +1,9 @@
-"""Handling of quantities that outlive a change of their item's unit or scale.
+"""Rules for stored quantities when an item's unit or scale changes.
 
-Unit and scale can change only while the item has no stock, and hence no open reservation. A
-quantity can still remain in a reorder point, a line of an open stocktake, or a ledger entry that is
-reversed later. Since protocol 3, each of these is either converted or rejected.
+The unit and scale can change only while the item has no stock, and therefore no open reservation.
+Quantities in the old unit can still exist in three places: a reorder point, an open stocktake, and
+a ledger entry that may be reversed later. Since protocol 3, such quantities are either converted or
+rejected.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import ItemCell
 
 UNITS_SINCE = 3
-"""The protocol version that introduced these rules."""
+"""The protocol version that introduced the rules for unit changes."""
 _SCALES = 256
 """`CountLineRow.measure` stores the scale in its lowest byte."""
 
@@ -63,7 +64,7 @@ def check_reversible(transaction: Transaction, record: Record, items: Iterable[I
 
 
 def measure_of(transaction: Transaction, item: ItemCell) -> int:
-    """Return the `CountLineRow.measure` for a line that is recorded now."""
+    """Encode the item's current scale and unit as a `CountLineRow.measure` value."""
     if transaction.protocol < UNITS_SINCE:
         return item.scale
     return item.scale + _SCALES * (1 + crc32(item.unit.encode()))

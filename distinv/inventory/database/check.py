@@ -47,7 +47,7 @@ def problems(database: sqlite3.Connection, state: StoreState, limits: Limits) ->
 def _stock_problems(
     database: sqlite3.Connection, state: StoreState, limits: Limits
 ) -> Iterator[str]:
-    """Run the checks that `copy_problems` omits."""
+    """Check the levels, the history and the locations. `copy_problems` skips these checks."""
     yield from _level_problems(database, limits)
     yield from _history_problems(database, state)
     yield from _location_problems(database)
@@ -69,9 +69,9 @@ def untrusted_problems(
 def copy_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
     """Yield each inconsistency between the rows of a copied store and its state row.
 
-    Unlike `problems`, this does not replay the ledger, which may be many times larger than the
-    stock. The integrity of the file is checked elsewhere. The copy may be malicious, but a copy
-    that passes these checks is safe to open and use.
+    Unlike `problems`, this function does not replay the ledger, which can be very large. It does
+    not check the integrity of the file either. A copy that passes these checks is safe to open and
+    use, even if it came from an attacker.
     """
     yield from _digest_problems(database, int.from_bytes(state.digest_sum, "big"))
     yield from _type_problems(database, state)
@@ -80,7 +80,7 @@ def copy_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[s
         yield f"the store has {keys} keys, but its state row says {state.keys}"
     (last,) = database.execute("SELECT coalesce(max(seq), 0) FROM ledger").fetchone()
     if last > state.seq:
-        yield f"the ledger contains seq {last}, but the state row ends at seq {state.seq}"
+        yield f"the ledger contains seq {last}, but the store's last seq is {state.seq}"
 
 
 def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
@@ -213,7 +213,10 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
 
 
 def _without_time(row: Any) -> Any:
-    """Undo the time shift that `start_clock` applies to rows created before the log had a time."""
+    """Remove the creation time from a row, and make its deadline relative.
+
+    This lets rows be compared even if `start_clock` has shifted their times.
+    """
     if isinstance(row, ReservationRow) and row.deadline_us:
         row = msgspec.structs.replace(row, deadline_us=row.deadline_us - row.created_us)
     return msgspec.structs.replace(row, created_us=0)
@@ -223,7 +226,7 @@ def _differences(what: str, expected: Mapping[Any, Any], found: Mapping[Any, Any
     for key in sorted(expected.keys() | found.keys()):
         if expected.get(key) != found.get(key):
             yield (
-                f"{what} {key}: the store has {found.get(key)}, but its history says "
+                f"{what} {key}: the store has {found.get(key)}, but replaying the ledger gives "
                 f"{expected.get(key)}"
             )
 
@@ -240,9 +243,10 @@ def _reference_problems(database: sqlite3.Connection) -> Iterator[str]:
 
 
 def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:
-    """Check the index of former units.
+    """Check the index that records changes to the unit or scale of items.
 
-    The index starts with protocol 3, and must be complete from its first row onward.
+    Protocol 3 introduced this index, so earlier changes are not in it. No change after the first
+    indexed change may be missing.
     """
     rows = "SELECT reference, seq FROM ledger_references WHERE typeof(reference) = 'blob'"
     found = set(database.execute(rows))
@@ -266,8 +270,8 @@ def _key_problems(database: sqlite3.Connection, replay: Replay, state: StoreStat
                 yield f"key {key!r} refers to seq {seq}, which is not in the ledger"
         elif expected is None or expected[::2] != (seq, digest) or expected[1] not in (0, time_us):
             yield (
-                f"key {key!r}: the store has seq {seq}, "
-                f"but its history says {expected and expected[0]}"
+                f"idempotency key {key!r} is stored with seq {seq}, but the ledger gives seq "
+                f"{expected and expected[0]}"
             )
     forgotten_to = keys_forgotten_to(database, state)
     for key, (seq, _, _) in replay.keys.items():
@@ -298,8 +302,8 @@ def _hold_problems(database: sqlite3.Connection) -> Iterator[str]:
     for key in sorted(sums.keys() | found.keys()):
         if sums.get(key) != found.get(key):
             yield (
-                f"level {key} has {found.get(key)} reserved and committed, but its reservations "
-                f"add up to {sums.get(key)}"
+                f"the reserved and committed quantities of level {key} are {found.get(key)}, but "
+                f"its reservations add up to {sums.get(key)}"
             )
 
 
@@ -310,7 +314,7 @@ def _location_problems(database: sqlite3.Connection) -> Iterator[str]:
     )
     for name, stocked, found in rows:
         if stocked != found:
-            yield f"location {name!r} records {stocked} stocked levels, but has {found}"
+            yield f"location {name!r} has {found} items in stock, but its stored count is {stocked}"
 
 
 def _digest_problems(database: sqlite3.Connection, digest_sum: int) -> Iterator[str]:

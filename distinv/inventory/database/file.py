@@ -89,10 +89,10 @@ class StoreFile:
         """The last position known to be durable. It never decreases; guarded by `_syncing`."""
 
     def watch(self) -> None:
-        """Open a descriptor through which later write errors are reported. Raises StorageError.
+        """Open a file descriptor for detecting later write errors. Raises StorageError.
 
-        The descriptor stays open as long as the store does. A descriptor opened just for one sync
-        might miss earlier errors, and closing it would drop SQLite's locks.
+        The descriptor stays open until the store is closed. Opening a new descriptor for each sync
+        could miss earlier errors, and closing that descriptor would release SQLite's locks.
         """
         try:
             self._descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
@@ -115,7 +115,10 @@ class StoreFile:
                 self._release_if_idle()
 
     def close(self) -> None:
-        """Release the file. Close the store's own connection first; repeated calls are harmless."""
+        """Release the file. The caller must first close the store's database connection.
+
+        Calling this method again has no effect.
+        """
         with self._mutex:
             if not self._closed:
                 self._closed = True
@@ -128,13 +131,15 @@ class StoreFile:
             self._lock.close()
 
     def checkpoint(self, position: Position) -> Position:
-        """Copy committed data into the database file, and return the position now durable there.
+        """Copy committed data into the database file, and return the last durable log position.
 
-        Call this in a worker thread, after `position` has been committed. The result is at least
-        `position` if everything was copied and synced, and otherwise the last known durable
-        position. The result never decreases, even across a crash. An interrupted checkpoint can
-        leave pages of several states in the file, but SQLite syncs the log that repairs them before
-        it copies the first page.
+        Call this in a worker thread, after `position` has been committed. If everything was copied
+        and synced, the result is at least `position`. Otherwise the result is the last position
+        known to be durable.
+
+        The result never decreases, even across a crash. An interrupted checkpoint can leave a mix
+        of old and new pages in the file. SQLite can repair the file from the write-ahead log,
+        because it syncs that log before copying any page.
 
         Raises StorageError, after which the store cannot be trusted. Retrying does not repair a
         failed sync, so every later call fails too.
@@ -173,8 +178,8 @@ class StoreFile:
             raise StorageError(
                 f"the store {self.path} was removed, moved or replaced while it was open, so its "
                 "data would be lost on restart; put the file back or restore the whole "
-                "directory from a backup, then reopen it (in a cluster of several servers, you "
-                "can also start with an empty directory)"
+                "directory from a backup, then reopen the store. If the cluster has other "
+                "servers, you can instead start this server with an empty directory"
             )
 
 
@@ -210,16 +215,18 @@ def _copy_log(path: str) -> bool:
 
 @contextmanager
 def _reading(database: sqlite3.Connection) -> Iterator[None]:
-    """Hold a read transaction, which every checkpoint needs if it runs alongside commits.
+    """Keep a read transaction open, to protect a checkpoint from concurrent commits.
 
-    SQLite up to 3.51.2 corrupts the file if a commit resets the log just after a checkpoint has
-    read the log's length and found nothing to copy. The checkpoint then copies frames that do not
-    exist, and later skips frames that do (sqlite.org/wal.html, "The WAL-Reset Bug"). Any read
-    transaction prevents this race. If it needs the log, no commit can reset the log. If it needs
-    only the database file, no checkpoint can write to that file.
+    This works around a race in SQLite up to 3.51.2 (sqlite.org/wal.html, "The WAL-Reset Bug"). A
+    checkpoint reads the length of the write-ahead log and finds nothing to copy. Just then, a
+    commit resets the log. The checkpoint copies frames that do not exist and later skips real
+    frames, which corrupts the file.
 
-    SQLite's automatic checkpoints are safe without this. They run either on the only writing
-    connection, after a commit, or when the last connection closes and no other can open the file.
+    Any read transaction prevents the race. A reader that uses the log stops commits from resetting
+    the log. A reader that uses only the database file stops checkpoints from writing to that file.
+
+    SQLite's automatic checkpoints need no such protection. They run either after a commit on the
+    only writing connection, or while the last connection is closing and has exclusive access.
     """
     database.execute("BEGIN")
     database.execute("PRAGMA user_version").fetchone()  # SQLite takes its lock on the first read.
@@ -255,10 +262,11 @@ def is_half_replaced(path: Path) -> bool:
 
 
 def finish_install(path: str) -> None:
-    """Complete an unfinished `replace_store`. Requires the lock; raises OSError.
+    """Finish a call to `replace_store` that was interrupted. Raises OSError.
 
-    The old write-ahead log is durably deleted before the new file gets the store's name. The old
-    file may be torn without its log, but it is never opened again.
+    The caller must hold the lock. The old write-ahead log is durably deleted before the new file is
+    renamed. Deleting the log may leave the old file inconsistent, but the old file is never opened
+    again.
     """
     new = Path(path + _INSTALL)
     if not new.exists():
@@ -271,7 +279,10 @@ def finish_install(path: str) -> None:
 
 
 def sync_file(path: Path) -> None:
-    """Sync a file. It must not be open in SQLite, which would lose its locks. Raises OSError."""
+    """Sync a file to disk. Raises OSError.
+
+    SQLite must not have the file open, because this function would release SQLite's locks.
+    """
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

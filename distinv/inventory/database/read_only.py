@@ -23,7 +23,10 @@ from distinv.inventory.database.schema import open_reader
 T = TypeVar("T")
 
 _TRIES = 3
-"""Number of read attempts. A server that starts or stops during a read causes only one retry."""
+"""Maximum number of attempts to read the store.
+
+If a server starts or stops during a read, one retry is enough.
+"""
 _ACCESS_ERRORS = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM)
 """SQLite error codes for missing permissions. They do not indicate damaged data."""
 _Identity: TypeAlias = tuple[bool, int, int, int]
@@ -32,10 +35,11 @@ _Identity: TypeAlias = tuple[bool, int, int, int]
 def read_store(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
     """Call `read` in a transaction that sees one consistent state, and return its result.
 
-    `read` is called again if the file was replaced or changed in the meantime, which can happen
-    only when a server starts or stops. No files are left next to the store.
+    If the file is replaced or changed during the call, `read` is called again. That can happen only
+    when a server starts or stops. No files are left next to the store.
 
-    Raises StorageError if the store cannot be opened, sqlite3.Error if it is damaged, or OSError.
+    Raises StorageError if the store cannot be opened, and sqlite3.Error if it is damaged. May also
+    raise OSError.
     """
     for _ in range(_TRIES):
         seen = _file_identity(store)

@@ -63,7 +63,7 @@ class Replay:
     """The last use of each key, as (seq, time, hash)."""
     reversals: dict[int, int] = Factory(dict)
     former_units: list[tuple[ItemRow, int]] = Factory(list)
-    """One (previous item row, seq) pair for each item deletion or change of unit or scale."""
+    """Records each time an item was deleted or changed its unit or scale, as (old row, seq)."""
 
     def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str]:
         """Replay a store's whole history, and yield a description of each inconsistency."""
@@ -101,10 +101,10 @@ class Replay:
                     yield f"a reservation changed the on-hand quantity of {_name(key)}"
                 continue
             if line.previous != level.chain:
-                yield f"the history chain of {_name(key)} is broken"
+                yield f"a ledger line of {_name(key)} does not link to the previous line"
             level.chain = record.seq
         if effect.kind == Kind.TRANSFER and moved:
-            yield "a transfer does not sum to zero"
+            yield "the quantities of a transfer do not add up to zero"
 
     def _check_creation(self, effect: Effect) -> Iterator[str]:
         """Check that each reservation and stocktake is created once, before any other use."""
@@ -123,7 +123,7 @@ class Replay:
             )
 
     def _apply_subjects(self, record: Record, effect: Effect) -> None:
-        """Apply everything in the effect except its lines."""
+        """Apply the parts of an effect that are not stock changes."""
         if effect.item is not None:
             before, after = self.items.get(effect.item.sku, effect.item), effect.item
             is_deleted = effect.kind == Kind.DELETE_ITEM

@@ -32,16 +32,22 @@ SCHEMA_VERSION = 5
 - 5: Same tables, written under protocol 3.
 """
 TABLES_VERSION = 3
-"""Schema version used until `ClusterSettings` are first applied. Earlier releases can read it."""
+"""Schema version of a store that has not applied any `ClusterSettings` entry yet.
+
+Earlier releases can read this version.
+"""
 SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
-"""Schema version for each protocol, so that releases without that protocol reject the file."""
+"""Maps each protocol version to a schema version.
+
+The schema version stops older releases from opening a file that uses a newer protocol.
+"""
 OLDEST_READ = 1
 """Oldest readable schema version.
 
 Opening such a file upgrades it to `TABLES_VERSION` and leaves its rows intact.
 """
 OLDEST_SQLITE = (3, 26)
-"""The SQLite version in RHEL 8 and its derivatives."""
+"""The oldest supported SQLite version, which is the version that RHEL 8 ships."""
 
 _TABLES = """
 CREATE TABLE state (id INTEGER PRIMARY KEY, body BLOB NOT NULL);
@@ -92,9 +98,15 @@ _CREATE = (
 )
 
 WAL_AUTOCHECKPOINT_PAGES = 8_000
-"""Automatic checkpoint threshold of a standalone store (32 MB). The committing caller waits."""
+"""Size of the write-ahead log (32 MB) at which a standalone store runs a checkpoint.
+
+The call that triggers the checkpoint waits for it to finish.
+"""
 WAL_PAGES_MAX = 64_000
-"""Fallback checkpoint threshold for a store that relies on `StateMachine.checkpointer`."""
+"""Size of the write-ahead log at which SQLite runs a checkpoint automatically.
+
+This is only a fallback for stores that normally use `StateMachine.checkpointer`.
+"""
 CACHE_KIB = 64_000
 
 
@@ -112,14 +124,17 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """Index of the entry that set the voters, which is at most `index`."""
     voters_ballot: Ballot = NO_BALLOT
     voters: VoterSet | None = None
-    """The committed voter set in force at `index`, or None if unset or not recorded in the file."""
+    """The committed voter set as of `index`.
+
+    This is None if no voters were set, or if the file does not record them.
+    """
     keys_recorded_from: int = 0
-    """First seq from which ledger rows record the idempotency key of their command."""
+    """Starting at this seq, each ledger row includes its command's idempotency key."""
     protocol: int = 1
-    """Protocol version from the last `batch.ClusterSettings`. `limits` has the same source."""
+    """Protocol version. The latest `batch.ClusterSettings` entry sets this field and `limits`."""
     limits: tuple[Limit, ...] = ()
     keys_forgotten_to: int | None = None
-    """Seq up to which idempotency keys may have expired, or None in older files."""
+    """Idempotency keys up to this seq may have expired. Older files store None here."""
     revoked: tuple[tuple[str, Revoked], ...] = ()
     """Revoked credential names."""
     skips: tuple[Skip, ...] = ()

@@ -295,8 +295,8 @@ def _check(database: sqlite3.Connection, head: SnapshotHead) -> None:
         state = read_state(database)
         if _head(state, head.size_bytes, head.digest) != head:
             raise StorageError(
-                f"the position, time or voters of the snapshot (entry {state.index}) do not "
-                f"match its header (entry {head.position.index})"
+                f"the snapshot (entry {state.index}) does not match its header (entry "
+                f"{head.position.index}): the log position, time or voters differ"
             )
         problem = next(copy_problems(database, state), None)
         if problem is not None:

@@ -92,7 +92,10 @@ class Kind(IntEnum):
     REVERSE = 20
     SET_THRESHOLDS = 21
     LOW_STOCK = 22
-    """This and the next two kinds are threshold signals caused by earlier effects in the row."""
+    """A threshold signal, like `OUT_OF_STOCK` and `BACK_IN_STOCK`.
+
+    Earlier effects in the same ledger row caused the signal.
+    """
     OUT_OF_STOCK = 23
     BACK_IN_STOCK = 24
     KEY = 25
@@ -429,7 +432,10 @@ class RecordCount(BaseOperation, frozen=True, tag=16):
 class ApplyCount(BaseOperation, frozen=True, tag=17):
     count: int
     release_held: bool = False
-    """Whether to release held reservations, newest first, if too little stock remains for them."""
+    """Whether to release held reservations if the counted stock cannot cover them.
+
+    The newest reservations are released first.
+    """
     about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
@@ -574,7 +580,10 @@ def is_from_later_release(data: bytes) -> bool:
 
 @lru_cache(maxsize=1_024)
 def _decode_small_untrusted(data: bytes, limits: Limits) -> Command:
-    """Decode with a cache, because the leader decodes a command on arrival and again on commit."""
+    """Decode a command and cache the result.
+
+    The leader decodes each command twice, once on arrival and once on commit.
+    """
     return _decode_untrusted(data, limits)
 
 
@@ -668,10 +677,10 @@ def _check_lines(
     check: Callable[[int, Limits], None],
     with_location: Reason | None = None,
 ) -> None:
-    """Validate lines, using `check` for their quantities.
+    """Validate the lines, and call `check` on each quantity.
 
-    `with_location`, if given, is the reason with which to reject a line that specifies its own
-    location.
+    If `with_location` is given, lines must not specify a location. A line that does is rejected
+    with `with_location` as the reason.
     """
     count = len(lines)
     if not count:
@@ -696,7 +705,10 @@ def _check_lines(
 
 
 def _are_simple(lines: tuple[LineRow, ...], limits: Limits) -> bool:
-    """Check all lines in bulk for the common case: valid quantity, ASCII SKU and no location."""
+    """Return whether every line has a valid quantity, an ASCII SKU and no location.
+
+    This is a fast check for the common case.
+    """
     skus, quantities = [line.sku for line in lines], [line.quantity for line in lines]
     if {*map(type, skus)} != {str} or {*map(type, quantities)} != {int}:
         return False

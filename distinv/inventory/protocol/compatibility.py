@@ -50,7 +50,10 @@ _KIND_BY_COUNT_STATE: dict[int, Kind] = {
     CountState.APPLIED: Kind.APPLY_COUNT,
     CountState.DISCARDED: Kind.DISCARD_COUNT,
 }
-"""Both tables list only the states of protocol 1. Do not extend them."""
+"""Maps the state of a stocktake to an effect kind.
+
+This table and `_KIND_BY_STATE` cover only the states of protocol 1. Do not extend them.
+"""
 
 
 def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[Effect, ...]:
@@ -75,7 +78,7 @@ def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[E
 
 
 def _substitute_kind(effect: Effect) -> Kind | None:
-    """Return the protocol 1 kind that best matches the effect's lines and subject, if any."""
+    """Choose a protocol 1 effect kind to stand in for a newer kind, or None if no kind fits."""
     if any(line.delta for line in effect.lines):
         return Kind.ADJUST
     match effect.subject:

@@ -1,8 +1,8 @@
 """Decorators and base classes for declaring operations and queries.
 
-The declarations themselves are in `commands` and `queries`. Permissions, partitions, the ledger and
-the protocol check all read them instead of keeping their own lists of operations. A declaration
-that omits anything needed for safety fails at import time.
+The declarations themselves are in `commands` and `queries`. The code for permissions, partitions,
+the ledger and protocol versions reads these declarations, so it needs no separate lists of
+operations. An incomplete declaration raises an error at import time.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ if TYPE_CHECKING:  # `commands` imports this module.
 
 
 class ArrayStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A struct encoded as an array. Extra elements are rejected before nested data is decoded."""
+    """A struct that is encoded as an array.
+
+    Decoding rejects an array with extra elements before it decodes any nested data.
+    """
 
 
 # --- operation targets ----------------------------------------------------------------------------
@@ -33,7 +36,7 @@ class Stock(msgspec.Struct, frozen=True):
     sku: str
     location: str
     delta: int = 0
-    """Change in available units, as far as it can be determined from the operation alone."""
+    """Change in available units, if the operation itself specifies the amount."""
     on_hand: int | None = None
     """New value of `on_hand`, for operations that set it instead of adding `delta`."""
 
@@ -58,13 +61,13 @@ class OfReservation(msgspec.Struct, frozen=True):
 
 
 class OfStocktake(msgspec.Struct, frozen=True):
-    """The stock at the location of a stocktake."""
+    """The stock at the location that an existing stocktake covers."""
 
     id: int
 
 
 class NewStocktake(msgspec.Struct, frozen=True):
-    """The stock at the location of a stocktake that the operation opens."""
+    """The stock at the location that a new stocktake will cover."""
 
     location: str
 
@@ -88,9 +91,9 @@ class Across(Enum):
 
     REJECTED = auto()
     IN_PARTS = auto()
-    """Each partition applies its part exactly once, but the parts are not atomic.
+    """Each partition applies its part of the command exactly once, but the command is not atomic.
 
-    An operation with a precondition (any `if_...` field that is set) is rejected instead.
+    If the operation sets a precondition (an `if_...` field), the command is rejected.
     """
     AS_ORDER = auto()
     """The command is applied atomically, by a two-phase commit that uses reservations."""
@@ -175,7 +178,10 @@ class QueryRouting(Enum):
     MERGED = auto()
     """Query all affected partitions, and merge the results in `partitions.reading`."""
     BY_TIME = auto()
-    """Query the partition that owns `sku` if given; otherwise query all and merge rows by time."""
+    """If the query has a `sku`, send the query to the partition that owns the SKU.
+
+    Otherwise, query all partitions and merge the rows by time.
+    """
     REJECTED = auto()
 
 

@@ -14,7 +14,10 @@ from distinv.inventory.protocol.commands import Command, LineRow, Operation
 
 _encode = msgspec.msgpack.Encoder().encode
 _CHUNK_ROWS = 1_000
-"""Rows hashed per chunk. Chunking cuts the time for a million rows from three seconds to one."""
+"""Number of rows to hash at a time.
+
+Hashing in chunks reduces the time for a million rows from three seconds to one.
+"""
 
 
 def digest_of(stock: Iterable[tuple[str, int]]) -> str:

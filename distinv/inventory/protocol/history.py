@@ -1,11 +1,11 @@
 """The ledger format: one row per accepted command, with the effect of each operation.
 
-Each line that moved stock stores the seq of the previous such line for the same level. The history
-of a level is therefore a linked chain through the rows, and no index entry per line is needed.
+Each line that moves stock stores the seq of the previous stock movement at the same level. A
+level's history is therefore a linked list, called its chain, and needs no index.
 
 Expiries between two commands are stored in rows of the same form, under the seq of the earlier
-command. Together these rows are the complete history, from which the stock, the reservations and
-the idempotency keys can be derived.
+command. Together, all rows form the complete history. The stock, the reservations and the
+idempotency keys can be derived from that history.
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ DEFAULT_REASONS: dict[int, str] = {
     each.kind.value: each.reason for each in OPERATION_SINCE if each.reason is not None
 }
 NON_MOVING_KINDS = frozenset(kind for kind in Kind if kind not in DEFAULT_REASONS)
-"""Kinds that never change `on_hand`. Their lines are not chained, and `ledger` omits them."""
+"""Effect kinds that never change `on_hand`.
+
+Their lines are not linked into a level's history, and ledger queries omit them.
+"""
 
 
 class LineEffect(ArrayStruct, frozen=True):
@@ -44,7 +47,10 @@ class LineEffect(ArrayStruct, frozen=True):
     location: str
     delta: int
     on_hand: int
-    """On-hand quantity after this line was applied; likewise `reserved` and `committed`."""
+    """On-hand quantity after this line was applied.
+
+    The `reserved` and `committed` fields also hold the resulting quantities.
+    """
     reserved: int
     committed: int
     previous: int
@@ -74,7 +80,7 @@ class Effect(ArrayStruct, frozen=True):
     """The item after it was created or updated, or just before it was deleted."""
     location: LocationRow | None
     subject: Subject | None = None
-    """Any other record that the operation affected, in its resulting state."""
+    """The new state of any other record that the operation changed, such as a reservation."""
 
 
 class Record(msgspec.Struct, frozen=True):

@@ -80,9 +80,10 @@ class CountLineRow(ArrayStruct, frozen=True):
     counted: int
     expected: int
     measure: int = 0
-    """The item's scale at the time of counting and, since protocol 3, a checksum of its unit.
+    """The item's scale when it was counted. Since protocol 3, this includes a checksum of the unit.
 
-    Both are packed into one number because older clients decode these rows. See `apply.units`.
+    Both values are packed into one number so that older clients can still decode the row. See
+    `apply.units`.
     """
 
 
@@ -153,8 +154,8 @@ class Accepted(ArrayStruct, frozen=True, tag=1):
     locations: tuple[LocationRow, ...] = ()
     """The resulting state of each location that the command created or updated.
 
-    In the first reply to a command, these rows are preceded by the previous state of any location
-    that the command made sellable.
+    If the command made a location sellable, the first reply also includes that location's previous
+    state. Previous states come first.
     """
     replayed: bool = False
     reservations: tuple[ReservationRow, ...] = ()
@@ -193,13 +194,16 @@ class CodedRejection(ArrayStruct, frozen=True, tag=5):
 
 
 class Cancelled(ArrayStruct, frozen=True, tag=3):
-    """Outcome of a command number that was cancelled before its command arrived. It has no seq."""
+    """Outcome of a command that was cancelled before it reached the log. No seq is assigned."""
 
     time_us: int
 
 
 class Trimmed(ArrayStruct, frozen=True, tag=4):
-    """Summary of an outcome that was too large to keep. `code` is "" if it was accepted."""
+    """Summary that replaces an outcome when the outcome is too large to store.
+
+    `code` is empty if the command was accepted.
+    """
 
     seq: int
     time_us: int

@@ -224,7 +224,10 @@ class HistoryQuery(BaseQuery, frozen=True, tag=13):
     """Read the raw ledger rows that follow a history position, in order."""
 
     after: tuple[int, int] | None
-    """Start position as (seq, number) of a `HistoryRow`, or None to get the current end."""
+    """Return the rows after this (seq, number) position.
+
+    Pass None to get only the position where the history currently ends.
+    """
     limit: int
 
     def check(self, limits: Limits) -> None:
@@ -284,12 +287,12 @@ class KeyStatus(StrEnum):
     ABSENT = "absent"
     """No accepted command has used this explicit key so far."""
     UNDECIDED = "undecided"
-    """The session has not reached this command number.
+    """The command has not reached the log yet, but it still could.
 
-    Close the session through the log, then repeat the query.
+    To get a final answer, close the session through the log and repeat the query.
     """
     NEVER = "never"
-    """The session closed before reaching this command number, so the command can never run."""
+    """The command can never run, because its session was closed first."""
     DROPPED = "dropped"
     """The command was decided, but its result is no longer stored."""
     UNKNOWN = "unknown"
@@ -364,7 +367,11 @@ class LowStocks(ArrayStruct, frozen=True, tag=11):
 
 
 class HistoryRow(ArrayStruct, frozen=True):
-    """The effects of one command or, if `number` > 0, of expiries that followed that command."""
+    """One row of the history.
+
+    If `number` is 0, the row holds the effects of a command. Otherwise it holds expiries that
+    happened after that command.
+    """
 
     seq: int
     number: int
@@ -375,7 +382,10 @@ class HistoryRow(ArrayStruct, frozen=True):
 
 
 def row_checksum(time_us: int, body: bytes) -> int:
-    """Return a checksum that distinguishes rows at the same position in different histories."""
+    """Return the checksum of a ledger row.
+
+    The checksum reveals whether a row was replaced, for example after a restore.
+    """
     return crc32(body, crc32(b"%d" % time_us))
 
 
@@ -384,7 +394,7 @@ class History(ArrayStruct, frozen=True, tag=12):
     cluster: int
     """Id of the cluster, or 0 for a standalone store. Positions are specific to one cluster."""
     oldest: int
-    """A watch that has fallen further back than this seq should restart instead of catching up."""
+    """A watch whose position is before this seq should restart instead of catching up."""
     end: tuple[int, int]
     """The position up to which the history was scanned."""
     rows: tuple[HistoryRow, ...]
@@ -392,11 +402,12 @@ class History(ArrayStruct, frozen=True, tag=12):
     end_checksum: int | None = None
     """The `row_checksum` of the last row at or before `end`.
 
-    `start_checksum` is the same for the requested position. `end_checksum` is None if the server
-    has not reached that position, and both are None if the server uses protocol 2.
+    `start_checksum` is the corresponding checksum for the requested start position. `end_checksum`
+    is None if the server has not reached the start position. Both checksums are None if the server
+    uses protocol 2.
     """
     lost: bool = False
-    """Whether the requested position belongs to a history that a restore has replaced."""
+    """Whether the requested position was lost when the cluster was restored from a backup."""
 
 
 class Unknown(ArrayStruct, frozen=True, tag=13):

@@ -1,8 +1,9 @@
-"""Cached rows, called cells: one mutable object per item, location and level.
+"""Cells, which are mutable cached rows. There is one cell per item, location and level.
 
-Operations modify cells, and `tables.Tables` loads them from the store and writes them back. A
-cell's `contribution` is the amount that its row, as last written, adds to the state digest, or 0 if
-it has no row.
+Operations modify the cells. `tables.Tables` loads cells from the store and writes them back.
+
+Each stored row adds an amount to the state digest. A cell keeps that amount in `contribution`,
+which is 0 if the cell has no stored row.
 """
 
 from __future__ import annotations
@@ -49,15 +50,18 @@ class _Cell(msgspec.Struct, gc=False, eq=False):
 
 
 class ThresholdCell(_Cell):
-    """An item's reorder point and signal state. The item's cell owns this cell."""
+    """Cached reorder point and signal state of an item. Each belongs to one `ItemCell`."""
 
     sku: str
     reorder_point: int
     """The reorder point, or -1 if it was removed and its row is to be deleted."""
     signals: int = 0
-    """The last reported state, as a bit mask of `LOW` and `OUT`."""
+    """The stock signals that were last reported, as a bit mask of `LOW` and `OUT`."""
     available: int = 0
-    """Units available at all sellable locations. Valid only while `generation` is current."""
+    """Cached total of available units at all sellable locations.
+
+    The total is stale if this cell's `generation` is out of date.
+    """
     generation: int = -1
 
     def row(self) -> ThresholdRow:
@@ -78,10 +82,15 @@ class ItemCell(_Cell):
     discontinued: bool = False
     version: int = 0
     live: bool = True
-    """False once the item is deleted, which makes its levels look up the item again."""
+    """False if the item was deleted. Level cells that refer to this cell must then reload the
+    item.
+    """
     threshold: ThresholdCell | None = None
     contribution: int = 0
-    """Set to `UNCOUNTED` on loading and computed lazily, because few items are ever written."""
+    """The amount that this item's row adds to the state digest.
+
+    The value is `UNCOUNTED` until it is needed, because most items are only read.
+    """
 
     def row(self) -> ItemRow:
         return ItemRow(
@@ -116,7 +125,7 @@ class LevelCell(_Cell):
     committed: int = 0
     version: int = 0
     chain: int = 0
-    """Seq of this level's last ledger line, which is the head of its history chain."""
+    """Seq of the latest ledger line that moved this level's stock."""
     dirty: bool = False
     contribution: int = 0
 

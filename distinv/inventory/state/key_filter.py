@@ -9,9 +9,9 @@ _BITS_MIN = 1 << 21
 _BITS_FOR_EACH = 32
 """Bits allocated per existing key when the filter is built. A million keys take 4 MB."""
 _BITS_LEAST = 4
-"""Bits per key below which the filter is rebuilt.
+"""The filter is rebuilt when it has fewer than this many bits per key.
 
-At this density, one new key in four needs a lookup.
+At that point, a quarter of all new keys need a database lookup.
 """
 _READ_AT_ONCE = 2_000
 """Keys read per step, which takes about two milliseconds."""
@@ -40,11 +40,11 @@ class _Bits:
 
 
 class KeyFilter:
-    """Filter that rules out nearly every key that is not in the table.
+    """Filter that can tell, for most new keys, that they are not in the key table.
 
-    The existing keys are loaded incrementally, so that a large store opens immediately. No key is
-    ruled out until loading is complete. Expired keys leave their bits set, so a full filter is
-    rebuilt, and stays in use until its replacement is loaded.
+    The existing keys are loaded in batches, so that a large store opens immediately. Until loading
+    is complete, the filter rules out no keys. Expired keys cannot be removed from the filter, so it
+    eventually fills up and is rebuilt. The old filter stays in use until the new filter is loaded.
     """
 
     __slots__ = ("_bits", "_database", "_next", "_read_from", "_read_to")

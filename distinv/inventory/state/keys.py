@@ -62,7 +62,7 @@ class KeyTable:
         """Pending change to the state digest."""
         self.new: dict[str, KeyRow] = {}
         self._due: KeyRow | None = None
-        """An overdue row that the last `get` found and ignored."""
+        """The expired row that the last call to `get` skipped, if any."""
         self._filter = KeyFilter(database, state.keys)
         self.due_us = self._read_due()
         """Time at which the oldest key is due and `expire` must be called."""
@@ -97,7 +97,9 @@ class KeyTable:
         self._filter.add(row.key)
 
     def start_clock(self, now_us: int) -> None:
-        """Set the time of all keys to the log's first timestamp, so they do not date from 1970."""
+        """Give all keys the log's first timestamp. Otherwise they would appear to date from
+        1970.
+        """
         if not self.count:
             return
         self.write()

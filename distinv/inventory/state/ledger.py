@@ -54,7 +54,9 @@ class _Page:
         self._last: tuple[int, int] | None = None
 
     def add(self, record: Record) -> bool:
-        """Add a record's lines. If the page fills up, set `next` and return True."""
+        """Add a record's lines to the page. If the page becomes full, set `next` and return
+        True.
+        """
         query = self._query
         numbered = list(enumerate(ledger_rows(record)))
         for line, row in reversed(numbered) if query.newest_first else numbered:
@@ -170,15 +172,17 @@ class _Chain:
                 return
             record = read_record(self._database, seq)
             if record is None:
-                raise StorageError(f"the ledger is damaged: a chain refers to missing seq {seq}")
+                raise StorageError(
+                    f"the ledger is damaged: a line links to seq {seq}, which is missing"
+                )
             self._step(record)
             if seq <= last:
                 yield record
 
     def seqs(self, first: int, last: int, most: int) -> list[int] | None:
-        """Return the seqs from `last` down to `first`.
+        """Return the seqs of this SKU's ledger records, from `last` down to `first`.
 
-        Return None if finding them would require scanning more than about `most` lines.
+        Give up and return None after scanning about `most` lines.
         """
         found: list[int] = []
         for record in self.walk(first, last):
@@ -189,7 +193,10 @@ class _Chain:
         return found
 
     def _jump(self, last: int) -> None:
-        """Start directly at `last` if there is only one chain and it passes through that seq."""
+        """Skip ahead to the record at seq `last`, if possible.
+
+        This works only if a single level is being read and that record changed the level.
+        """
         if len(self._heads) == 1:
             record = read_record(self._database, last)
             (location,) = self._heads
@@ -208,7 +215,10 @@ class _Chain:
                     del self._heads[location]
 
     def _previous(self, record: Record, location: str) -> int | None:
-        """Return the seq before `record` in a level's chain, or None if `record` is not in it."""
+        """Return the seq of the level's last change before `record`.
+
+        Return None if `record` did not change the level.
+        """
         for effect in record.effects:
             for line in effect.lines if effect.kind not in NON_MOVING_KINDS else ():
                 if line.sku == self._sku and line.location == location:

@@ -1,7 +1,7 @@
 """Storage of the history: command effects, expiries between commands, and reversals.
 
-New rows are buffered until the next write and stay in memory until the write after that. Watchers
-can therefore be served without reading the database or forcing an early write.
+New rows are buffered until the next database write. The most recently written rows also stay in
+memory. Watchers can therefore be served without reading the database or forcing an early write.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.cells import contribution
 
 HistoryPosition: TypeAlias = tuple[int, int]
-"""History position as (seq, number). Number 0 is the command; later numbers are expiries."""
+"""A position in the history, as (seq, number).
+
+Number 0 is the command with that seq. Higher numbers are the expiries after that command.
+"""
 Line: TypeAlias = tuple[int, int, int, str, bytes]
 """The fields of a `queries.HistoryRow`."""
 
@@ -36,10 +39,11 @@ def _position_of(line: Line) -> HistoryPosition:
 
 
 def former_unit_key(sku: str, unit: str, scale: int) -> bytes:
-    """Return the `ledger_references` key for a former unit and scale of a SKU.
+    """Return the `ledger_references` key for a unit and scale that an item used to have.
 
-    The key indexes the commands that changed this unit or scale, or deleted the item. It is bytes,
-    so it cannot equal a reference. NUL is a safe separator because SKUs and units never contain it.
+    The key finds the commands that changed this unit or scale, or that deleted the item. The key is
+    of type bytes, so it never collides with a user's reference. NUL is a safe separator because
+    SKUs and units never contain it.
     """
     return f"{sku}\0{unit}\0{scale}".encode()
 

@@ -72,7 +72,7 @@ class NumberedTable(Generic[R]):
         self.changed[row.id] = row
 
     def restore(self, number: int, row: R | None, last: int) -> None:
-        """Undo a `put`, given the previous values of the row and of `last`."""
+        """Undo a call to `put`. `row` and `last` are the values from before that call."""
         if row is not None:
             self.put(row)
         else:

@@ -1,13 +1,13 @@
 """Ranges of seqs and ids that a restored cluster skips.
 
-The original cluster kept running after the backup, and applications still remember the seqs,
-reservation ids and stocktake ids that it issued. If they were issued again, an old shopping cart
-could commit another customer's reservation. A restored cluster therefore skips these numbers, and
-recognizes them as lost.
+The original cluster kept issuing seqs, reservation ids and stocktake ids after the backup was made.
+Applications may still remember those numbers. If the restored cluster issued them again, an old
+shopping cart could commit another customer's reservation. The restored cluster therefore skips
+these numbers, and reports them as lost.
 
-The length of the lost history is unknown, and there may have been earlier restore attempts. The
-clock gives an upper bound for all of them: numbering resumes at the value that a cluster would have
-reached by issuing numbers at a high rate since `_EPOCH_US`.
+It is not known how many numbers the original cluster issued, and earlier restores may have issued
+more. The clock provides an upper bound. Numbering resumes at the value that a very busy cluster
+would have reached if it had been running since `_EPOCH_US`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Sequence
 import msgspec
 
 SKIPS_SINCE = 3
-"""The protocol version that introduced skips."""
+"""The first protocol version in which a restored cluster skips seqs and ids."""
 _EPOCH_US = 1_767_225_600_000_000
 """Midnight UTC on 2026-01-01."""
 _PER_SECOND = 10_000, 250, 10
@@ -26,11 +26,14 @@ _PER_SECOND = 10_000, 250, 10
 At these rates, the reservation ids of a partitioned inventory last until the year 2152.
 """
 _FALLBACK = 1_000_000
-"""Amount to skip if the store is already past the clock-based bound, which implies a bad clock."""
-_MARGIN = 1_000
-"""Number of seqs at the end of a skipped range that are not treated as lost.
+"""How many numbers to skip if the clock is wrong.
 
-Callers may arrive at these seqs by counting back from a seq that they know.
+The clock must be wrong if the store's numbers already exceed the bound computed from it.
+"""
+_MARGIN = 1_000
+"""Size of the margin at the end of a skipped range. Its seqs are not reported as lost.
+
+A caller can produce such a seq simply by subtracting from a valid seq.
 """
 
 
@@ -50,7 +53,10 @@ class Skip(msgspec.Struct, frozen=True, array_like=True):
 def with_skip(
     skips: Sequence[Skip], seq: int, reservation: int, count: int, now_us: int
 ) -> tuple[Skip, ...]:
-    """Return `skips` with a range added for a new restore, given the store's last seq and ids."""
+    """Return `skips` plus the range that a new restore must skip.
+
+    `seq`, `reservation` and `count` are the last numbers that the store issued.
+    """
     lasts = max([seq, *[each.seq for each in skips]]), reservation, count
     by_clock = [rate * (now_us - _EPOCH_US) // 1_000_000 for rate in _PER_SECOND]
     ends = [end if end > last else last + _FALLBACK for last, end in zip(lasts, by_clock)]
@@ -59,12 +65,15 @@ def with_skip(
 
 
 def is_lost(skips: Sequence[Skip], seq: int) -> bool:
-    """Return whether this seq can only have been issued by a replaced history."""
+    """Return whether `seq` was lost when the cluster was restored from a backup."""
     return any(each.after_seq < seq <= each.seq - _MARGIN for each in skips)
 
 
 def count_back(skips: Sequence[Skip], seq: int, commands: int) -> int:
-    """Return the seq that is `commands` commands before `seq`, but at least 0."""
+    """Count back `commands` commands from `seq`, and return the resulting seq (at least 0).
+
+    Seqs that a restore skipped are not counted.
+    """
     earlier = seq - commands
     for each in reversed(skips):
         if earlier <= each.seq < seq:

@@ -261,10 +261,9 @@ class Reader:
         return self._tables.reservations.rows.read(f"{where} ORDER BY id {order}", after)
 
     def _ids_for_reference(self, reference: str) -> set[int] | None:
-        """Find the ids of candidate reservations for a reference, using the ledger's index.
+        """Use the ledger's index to find the ids of reservations that may have this reference.
 
-        Return None if so many commands use the reference that scanning all reservations is just as
-        fast.
+        Return None if the reference is so common that the index is no faster than a full scan.
         """
         seqs = self._tables.database.execute(
             "SELECT seq FROM ledger_references WHERE reference = ? LIMIT ?",
@@ -387,9 +386,10 @@ NUMBER_MAX = 2**63 - 1
 def _take_page(
     rows: Iterable[Listed], limit: int, room_bytes: int, size: Callable[[Any], int]
 ) -> tuple[tuple[Listed, ...], bool]:
-    """Take rows until there are `limit` of them or they fill `room_bytes`, but take at least one.
+    """Return one page of rows, and whether more rows remain.
 
-    Return the rows and whether more remain.
+    The page ends after `limit` rows, or once its size reaches `room_bytes`. The size limit never
+    excludes the first row.
     """
     listed: list[Listed] = []
     for row in rows:

@@ -11,7 +11,7 @@ from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
 
 _SLACK = 1_000
-"""The heap is rebuilt when its size exceeds twice the number of open reservations by this much."""
+"""The deadline heap is rebuilt when it has more than `2 * open reservations + _SLACK` entries."""
 
 
 class ReservationTable:
@@ -40,7 +40,7 @@ class ReservationTable:
                 self._collect()
 
     def restore(self, number: int, row: ReservationRow | None, last: int) -> None:
-        """Undo a `put`, given the previous values of the row and of `last`."""
+        """Undo a call to `put`. `row` and `last` are the values from before that call."""
         if row is not None:
             self.put(row)
         else:
@@ -59,7 +59,10 @@ class ReservationTable:
         return None
 
     def start_clock(self, now_us: int) -> None:
-        """Redate open reservations to the log's first timestamp, so they do not date from 1970."""
+        """Give open reservations the log's first timestamp as their creation time.
+
+        Otherwise they would appear to date from 1970.
+        """
         for row in sorted(self.rows.live.values(), key=lambda row: row.id):
             deadline_us = row.deadline_us and row.deadline_us + now_us
             replace = msgspec.structs.replace

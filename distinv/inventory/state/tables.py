@@ -61,7 +61,7 @@ _SELECT_CROSSED = f"""
          + {OUT} * (total((on_hand - reserved - committed) * sellable) <= 0) <> signals
     ORDER BY t.sku LIMIT {CROSSED_AT_ONCE}
 """
-"""Selects the items whose last reported signals no longer match their stock."""
+"""SQL query for the items whose stock has crossed a threshold since their last signal."""
 _FREED_AT_ONCE = 10_000
 """Number of evicted cells to free per flush.
 
@@ -74,10 +74,10 @@ Shift: TypeAlias = tuple[LevelCell, int, int, int]
 LedgerRow: TypeAlias = tuple[str, str, int, int, int, int, int]
 """The fields of a `history.LineEffect`."""
 _Levels: TypeAlias = dict[str, dict[str, LevelCell]]
-"""Levels by location, then by SKU.
+"""Maps a location and then a SKU to the level's cell.
 
-The garbage collector ignores dicts of strings and untracked cells. With tuple keys, each collection
-would take 40 ms.
+The dicts are nested because the garbage collector skips dicts that contain only strings and cells.
+A single dict with tuple keys would make each collection take 40 ms.
 """
 _NONE: dict[str, LevelCell] = {}
 
@@ -122,12 +122,14 @@ class Tables:
         self._levels: _Levels = {}
         """Recently used levels.
 
-        Each refers to its item's cell in `_items`, unless the item was deleted.
+        Each level refers to an item cell in `_items`, unless that item was deleted.
         """
         self._level_count = 0
         """Number of cells in `_levels`."""
         self._old_items: dict[str, ItemCell | None] = {}
-        """The older cache generation. Its cells match the database and are evicted next."""
+        """Items in the older cache generation. They have no unwritten changes and are evicted
+        next.
+        """
         self._old_levels: _Levels = {}
         self._evicted: list[dict[str, Any]] = []
         """Evicted cells whose memory has not been freed yet."""
@@ -136,7 +138,9 @@ class Tables:
         self._dirty_locations: dict[str, LocationCell] = {}
         self._dirty_levels: list[LevelCell] = []
         self._reads_since = -1
-        """The connection's `total_changes` when the last read transaction began, initially -1."""
+        """Value of the connection's `total_changes` at the start of the last read transaction, or
+        -1.
+        """
         self._load_locations()
 
     # --- finding cells ------------------------------------------------------------------------
@@ -195,7 +199,7 @@ class Tables:
     def summed(
         self, lines: tuple[LineRow, ...], default_location: str
     ) -> Collection[tuple[LevelCell, int]]:
-        """Return each level that the lines name, with the sum of its quantities.
+        """Group the lines by level, and return each level with its total quantity.
 
         Raises UnknownItem or UnknownLocation.
         """
@@ -221,10 +225,10 @@ class Tables:
         return sum(available for location, _, available in self._stock(sku) if location.sellable)
 
     def _stock(self, sku: str) -> Iterator[tuple[LocationCell, int, int]]:
-        """Yield (location, on_hand, available) for each level of the item that may have stock.
+        """Yield (location, on_hand, available) for each location where the item may have stock.
 
-        Cells take precedence over database rows. Rows of deleted locations are ignored, because the
-        change that emptied them may not have been written yet.
+        Cached cells take precedence over database rows. Rows of deleted locations are ignored,
+        because those rows may still show stock that has since been removed.
         """
         rows = self.database.execute(
             "SELECT location, on_hand, on_hand - reserved - committed FROM levels WHERE sku = ?",
@@ -286,7 +290,10 @@ class Tables:
     def _load_level(
         self, item: ItemCell, location: LocationCell, row: tuple[Any, ...] | None
     ) -> LevelCell:
-        """Load a level. `row` is its prefetched row, with all values None if it has no row."""
+        """Load a level, using `row` if the caller has already fetched it.
+
+        A `row` whose values are all None means that the level is not in the database.
+        """
         cell = LevelCell(item, location)
         row = row or self.read(_SELECT_LEVEL, (item.sku, location.name))
         if row is not None and row[0] is not None:
@@ -314,8 +321,9 @@ class Tables:
     def end_reads(self) -> None:
         """End the open transaction if it has written nothing. Call this after each entry and query.
 
-        A separate transaction for each row would make reads 50% slower, while a long-lived
-        transaction would prevent the write-ahead log from being reset.
+        Reads share a transaction because one transaction per row would be 50% slower. The
+        transaction must not stay open for long, because SQLite could then not reset its write-ahead
+        log.
         """
         if self.database.total_changes == self._reads_since:
             self.database.execute("COMMIT")
@@ -356,10 +364,10 @@ class Tables:
     def restore_level(
         self, shift: Shift, item: ItemCell, location: LocationCell, *was: int
     ) -> None:
-        """Undo one shift. `was` holds the level's previous version and chain head.
+        """Undo one stock change. `was` holds the level's previous `version` and `chain`.
 
-        The original item and location cells are passed in, because either may have been deleted and
-        recreated since the shift.
+        The caller passes the original item and location cells, because the item or location may
+        have been deleted and recreated since the change.
         """
         cell, on_hand, reserved, committed = shift
         cell.item, cell.location = item, location

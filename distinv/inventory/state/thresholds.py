@@ -29,7 +29,10 @@ class Thresholds:
     )
 
     def __init__(self, database: sqlite3.Connection, sellable: Callable[[str], int]) -> None:
-        """Use `sellable` to compute a SKU's available units at all sellable locations."""
+        """Create the table.
+
+        `sellable` is a function that returns a SKU's available units at all sellable locations.
+        """
         self._database = database
         self._sellable = sellable
         self.digest_change = 0
@@ -42,7 +45,7 @@ class Thresholds:
         self.dirty: dict[str, ThresholdCell] = {}
         found = database.execute("SELECT 1 FROM thresholds LIMIT 1").fetchone()
         self._used = found is not None
-        """Whether any threshold was set. Most stores have none, and can skip the lookups."""
+        """Whether any item has had a threshold. If not, as in most stores, lookups are skipped."""
 
     def load(self, sku: str) -> ThresholdCell | None:
         """Load the threshold of an uncached item, if it has one."""
@@ -56,9 +59,9 @@ class Thresholds:
         return ThresholdCell(sku, *row)
 
     def change(self, sku: str, reorder_point: int, before: ThresholdCell | None) -> ThresholdCell:
-        """Return a cell to replace `before`.
+        """Create a cell with a new reorder point, to replace the cell `before`.
 
-        The new cell is checked for signals when the command ends.
+        When the command ends, the new cell is checked for stock signals.
         """
         self._used = True
         cell = ThresholdCell(sku, reorder_point, before.signals if before is not None else 0)
