@@ -125,16 +125,16 @@ class Bootstrap:
         self._uninitialized: dict[NodeId, _UninitializedPeer] = {}
         self._existing = self._joins = 0 if record.accepted is not None else joins
         self._last_contact_at = now
-        """Time of the last beacon from the cluster that this server is waiting to join, or of the
-        last response to a proposal.
+        """Time of the last contact with other servers. A contact is a response to a proposal, or a
+        beacon from the cluster that this server wants to join.
         """
         self._step_us = timing.discovery_window_us // _WINDOW_STEPS
         self._steps_left = _WINDOW_STEPS
         self._propose_at = now + self._step_us
         """Time of the next attempt to propose, or of the next step of the discovery window."""
         self._abandoned = 0
-        """Number of proposals abandoned since the backoff was last reset, which happens when a peer
-        starts listing this server as discovered.
+        """Number of proposals that this server has abandoned. The count is reset when a peer
+        reports that it has discovered this server.
         """
         self._backoff_until = now
         """Time at which the backoff ends. The backoff keeps the bounded list of rejected proposals
@@ -148,8 +148,10 @@ class Bootstrap:
 
     @property
     def cluster_id(self) -> int:
-        """Id of the accepted proposal, or else of the discovered cluster. The server takes part in
-        the traffic of this cluster.
+        """Id of the cluster whose messages this server handles.
+
+        This is the id in the accepted proposal. If there is none, it is the id of the discovered
+        cluster.
         """
         return self.accepted.cluster_id if self.accepted is not None else self._existing
 
@@ -205,10 +207,10 @@ class Bootstrap:
         return []
 
     def _on_cluster(self, beacon: Beacon, now: int) -> list[BootstrapAction]:
-        """Handle a beacon from an existing cluster of this name.
+        """Handle a beacon from an existing cluster that has our cluster name.
 
-        The server joins the first cluster that it discovers. It switches to another cluster only if
-        that cluster has a leader and the first has been silent for a long time. A server that was
+        The server joins the first cluster that it discovers. It switches only if the first cluster
+        has been silent for a long time and the other cluster has a leader. A server that was
         started with `joins` never switches, because it may be rejoining its former cluster after a
         reset.
         """
@@ -262,8 +264,8 @@ class Bootstrap:
             return [
                 LogMessage(
                     "warning",
-                    f"rejected a proposed cluster of {len(proposal.voters)} voters: "
-                    f"expect={self._expect} requires {self._odd(self._expect)}",
+                    f"rejected a proposal for a cluster with {len(proposal.voters)} voters, "
+                    f"because expect={self._expect} requires {self._odd(self._expect)} voters",
                 ),
                 *self._reject(source, cluster_id),
             ]
@@ -315,10 +317,11 @@ class Bootstrap:
         return self._check_majority()
 
     def on_deadline(self, now: int, *, announces: bool = True) -> list[BootstrapAction]:
-        """Resend the accepted proposal, advance the discovery window, or propose.
+        """Take the next bootstrap step: resend a proposal, keep waiting for peers, or propose a
+        cluster.
 
-        `announces` says whether this server is sending beacons, which an existing cluster would
-        respond to.
+        `announces` is true if this server is sending beacons. An existing cluster would respond to
+        those beacons.
         """
         if self.accepted is not None:
             if now < self._offer_at:
@@ -443,7 +446,10 @@ class Bootstrap:
         return len(self._rejected) >= self._limits.bootstrap_rejections_max
 
     def _abandon(self, accepted: VoterSet, now: int) -> list[BootstrapAction]:
-        """Reject the accepted proposal, which can no longer win, freeing this server."""
+        """Reject the proposal that this server accepted earlier, because it can no longer win.
+
+        The server is then free to accept another proposal.
+        """
         self._rejected.append(accepted.cluster_id)
         self.accepted = None
         self._accepted_durable = False

@@ -119,8 +119,8 @@ class Candidate:
                 self._give_up(f"{self._node.name_of(source)} is still in contact with a leader")
 
     def _plausible(self, ballot: Ballot) -> Ballot:
-        """Return a peer's ballot, or the highest known ballot if the peer's term is implausibly
-        high.
+        """Return `ballot` if its term is plausible. If the term is far too high, return the highest
+        known ballot instead.
         """
         return ballot if ballot.term <= self._highest.term + TERM_JUMP_MAX else self._highest
 
@@ -186,7 +186,10 @@ class Candidate:
                 self._count_promises()
 
     def _count_promises(self) -> None:
-        """Proceed once a quorum has promised, counting the voters of the most up-to-date log."""
+        """Continue the campaign if a quorum has promised.
+
+        The most up-to-date log among the promises determines who the voters are.
+        """
         node = self._node
         if node.self_id not in self._promises:
             return  # Our own promise is not durable yet.
@@ -204,10 +207,10 @@ class Candidate:
             self._synchronize(best_node, best.last)
 
     def _sets_of(self, promise: Promise) -> VoterSets:
-        """Return the voter sets of `promise` in which a majority is required.
+        """Return the voter sets in which the candidate needs a majority.
 
-        Sets from less up-to-date logs are never added. An old set is dropped only if some promise
-        reports that the exact entry that replaced it is committed.
+        The sets come only from `promise`, never from older logs. An old set is left out if any
+        server reports that the exact entry that replaced the set is committed.
         """
         committed = [
             (each.index, each.ballot)
@@ -242,7 +245,7 @@ class Candidate:
             self._give_up(f"{node.name_of(source)} is {missing} entries ahead and should lead")
             return
         node.log_message(
-            f"pulling entries up to {target.index} from {node.name_of(source)}", "debug"
+            f"fetching log entries from {node.name_of(source)}, up to index {target.index}", "debug"
         )
         self._stage = Stage.SYNCHRONIZE
         self._heartbeat_at = node.now + node.timing.heartbeat_us
@@ -281,7 +284,7 @@ class Candidate:
             if self._sources:
                 self._pull()
             else:
-                self._give_up("no server holds the promised log any longer")
+                self._give_up("the most up-to-date log is no longer available from any server")
             return
         if reply.after != node.log.position(self._try_after):
             return  # This is the reply to an earlier request.
@@ -314,7 +317,7 @@ class Candidate:
             or not has_readable_voters(entries)
         ):
             node.log_message(
-                "dropped pulled entries: their hashes do not continue this log", "error"
+                "ignored fetched entries because their hashes do not match the local log", "error"
             )
             return
         node.adopt(entries)
@@ -325,7 +328,7 @@ class Candidate:
         elif node.log.last == target:
             node.become_leader(self.ballot, self._promises)
         else:
-            self._give_up("the pulled log does not end at the promised position")
+            self._give_up("the fetched log ends at a different position than the voter reported")
 
     # --- other events -------------------------------------------------------------------------
 
@@ -333,9 +336,10 @@ class Candidate:
         _MESSAGES[type(message)](self, source, message)
 
     def on_ballot_rejected(self, source: NodeId, message: BallotRejected) -> None:
-        """Handle a late rejection of the ballot in which this server previously led.
+        """Handle a rejection that arrives after this server has stopped leading.
 
-        The new ballot must also exceed the promise that the rejection reports.
+        The rejection reports the ballot that the peer has promised. This server's next ballot must
+        be higher.
         """
         self._highest = max(self._highest, self._plausible(message.promised))
 
@@ -396,7 +400,7 @@ class Candidate:
     def check(self) -> None:
         if self._stage is not Stage.PRE_VOTE:
             assert self.ballot.node == self._node.self_id, (
-                "the candidate is preparing another server's ballot"
+                "the candidate uses a ballot that belongs to another server"
             )
             assert self.ballot == self._node.promised, (
                 "the candidate's ballot differs from its promise"

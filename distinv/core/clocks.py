@@ -25,9 +25,10 @@ from distinv.entry import NodeId
 
 
 SETTLED_US = 60_000_000
-"""Time for which a jump must persist before it is accepted. A minute is long enough for a person or
-the time service to notice a wrong clock, and after a correct jump reservations expire at most a
-minute late.
+"""Time to wait before accepting a jump of the wall clock.
+
+A minute gives a person or the time service a chance to notice a wrong clock. If the new time is
+correct, reservations expire at most a minute late.
 """
 
 

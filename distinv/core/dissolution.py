@@ -1,13 +1,15 @@
-"""Dissolution: when two clusters with the same name meet, a cluster without client commands yields.
+"""Dissolving an unused cluster when it discovers another cluster with the same name.
 
-Clusters are never merged. A cluster that holds a client command always survives. If neither holds
-any, the cluster with the higher id dissolves by appending a final entry. Once that entry is
-committed, every later leader has it and no leader appends a command after it, so no acknowledged
-command is lost. Until then it can be truncated like any other entry, by a new leader that lacks it.
+Clusters are never merged. A cluster that holds a client command always survives. If both clusters
+are unused, the cluster with the higher id dissolves.
 
-A server that has applied the entry leaves the cluster: the runtime archives its data and starts it
-afresh. The leader waits until all reachable followers have learned from it that the entry is
-committed.
+To dissolve a cluster, the leader appends a final entry. Once that entry is committed, every later
+leader has it, and no leader appends a command after it. No acknowledged command is therefore lost.
+Before the commit, a new leader may truncate the final entry like any other entry.
+
+A server leaves the cluster when it has applied the final entry. The runtime then archives the data
+directory and starts the server afresh. The leader first waits until it has told all reachable
+followers that the entry is committed.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Tracks which writes are durable, and holds back the effects that depend on them.
+"""Tracks which disk writes are durable, and delays the effects that depend on those writes.
 
 A node issues at most one `Write` per turn. Writes have consecutive ids and become durable in order.
-A message that makes a promise is held until the write that backs it is durable (invariants 1, 2, 6
-and 7).
+A message that promises something is sent only after the promise is safely on disk (invariants 1, 2,
+6 and 7).
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ class Durability:
     """Pending writes, held effects, and the last durable index of the current log."""
 
     def __init__(self, durable_index: int, hung_us: int) -> None:
-        """Writes that take `hung_us` or longer are left out of the disk speed estimate."""
+        """Create the tracker. The estimate of the disk's speed ignores writes that take `hung_us`
+        or longer.
+        """
         self.durable_index = durable_index
         self.next_write_id = 1
         self.durable_write_id = 0
@@ -65,7 +67,10 @@ class Durability:
         self._held.clear()
 
     def truncated(self, index: int) -> None:
-        """Note a truncation after `index`; pending writes no longer cover later indexes."""
+        """Record that the log was truncated after `index`.
+
+        Pending writes no longer make any later index durable.
+        """
         self.durable_index = min(self.durable_index, index)
         for pending in self._pending:
             pending.last_index = min(pending.last_index, index)

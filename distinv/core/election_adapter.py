@@ -32,7 +32,7 @@ always due cannot keep the server busy.
 
 
 class ElectionAdapter:
-    """Calls the plugin and converts its actions into effects and nominations of this node."""
+    """Calls the election plugin and carries out the actions that the plugin returns."""
 
     def __init__(self, label: str, election: Election, self_id: NodeId, timing: Timing) -> None:
         self.label = label
@@ -137,7 +137,7 @@ class ElectionAdapter:
         elif action.node in self.members and now >= self._next_nomination:
             self._next_nomination = now + self._gap_us
             if action.node == self._self_id:
-                self.nominated = f"election {self.label!r} nominates this server"
+                self.nominated = f"the {self.label!r} election nominates this server"
             else:
                 self._out.append(Send(action.node, NominateHint(self.label)))
 

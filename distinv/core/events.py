@@ -46,10 +46,12 @@ class ProtocolReported(_Value, frozen=True):
     source: NodeId
     protocol: int
     server_name: str = ""
-    """Empty for a handshake, which may also come from a client."""
+    """Name of the server. It is empty if the report came from a handshake, because clients send
+    handshakes too.
+    """
     proved: bool = True
-    """False for a beacon without a handshake. Such a beacon may be a replay, so it never raises the
-    recorded version.
+    """Whether a handshake has confirmed the version. An unconfirmed beacon may be a replay, so it
+    cannot raise the recorded version.
     """
 
 
@@ -101,7 +103,10 @@ class Submit(_Value, frozen=True):
 
 
 class Tick(_Value, frozen=True):
-    """Advance log time to the expiry time `due_us`, unless another write is about to do so."""
+    """Request to advance the log time to `due_us`, when something expires.
+
+    The request is ignored if another write is about to advance the log time.
+    """
 
     due_us: int
 
@@ -155,7 +160,9 @@ class TimeReached(_Value, frozen=True):
 
 
 class EndTurn(_Value, frozen=True):
-    """All waiting events have been handled. Form a batch and issue this turn's write."""
+    """Signals the end of a turn. The node then batches the queued commands and issues one disk
+    write.
+    """
 
 
 class LogEvent(_Value, frozen=True):
@@ -248,7 +255,9 @@ class ReadFailed(_Value, frozen=True):
 
 
 class NotAppended(_Value, frozen=True):
-    """These commands were not appended, and this submission will never append them."""
+    """Reports that these commands were not appended to the log. They will not be appended later
+    unless they are submitted again.
+    """
 
     commands: tuple[LogCommand, ...]
     reason: str
@@ -258,9 +267,10 @@ class NotAppended(_Value, frozen=True):
 
 
 class DropSubmissions(_Value, frozen=True):
-    """Reject the commands that have been admitted but not submitted yet.
+    """Reject the commands that the server has accepted but not yet submitted to the log.
 
-    Serving was interrupted after they were admitted, even if it resumes within this turn.
+    The server stopped serving after it accepted these commands. They must be rejected even if the
+    server resumes within this turn.
     """
 
 
@@ -294,7 +304,7 @@ class ServerState(Enum):
     CANDIDATE = "candidate"
     LEADER = "leader"
     RELAY = "relay"
-    """The server is serving on a shared log."""
+    """The server uses a shared log and is serving clients."""
     WAITING = "waiting"
     """The server cannot use its shared log, or has not caught up with it."""
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 from distinv.config import Timing
 
 _WEIGHT = 8
-"""Each new interval moves the mean by an eighth of the difference between the two."""
+"""Smoothing factor for the mean heartbeat interval. Each new sample has a weight of 1/8."""
 
 _TIMES_MEAN = 3
 _SCORE_MAX = 4

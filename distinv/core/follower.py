@@ -27,8 +27,8 @@ from distinv.wire.messages import (
 )
 
 _PRIORITY_LEVELS = 4
-"""Number of priority levels for postponed campaigns. Even in the largest cluster, at most this many
-servers take turns to campaign.
+"""Number of priority levels for postponed campaigns. This limits how many servers take turns
+campaigning, even in a large cluster.
 """
 
 
@@ -38,8 +38,10 @@ class Follower:
         timing = node.timing
         self.reads = node.read_index_requests
         self.verified = 0
-        """Index up to which the local log is known to match this leader's log in this ballot
-        (invariant 6). It restarts at 0 for each new leader, because a new `Follower` is created.
+        """Highest index at which the local log is known to match the leader's log (invariant 6).
+
+        The index is valid only in the current ballot. Each new leader gets a new `Follower`, which
+        starts at 0.
         """
         self.leader_commit = 0
         self._round = 0
@@ -67,11 +69,11 @@ class Follower:
         return start + first_us + node.random.randrange(span)
 
     def _schedule_campaign(self, grace_us: int) -> None:
-        """Schedule this server's watchdog campaign, which is independent of the election plugin.
+        """Schedule a fallback campaign, in case the election plugin produces no leader.
 
-        A campaign that falls due while another server is campaigning is postponed until that
-        campaign has timed out. The server that has waited for the most campaigns then goes first.
-        Otherwise servers that can never win could keep campaigning ahead of a server that can.
+        If another server is already campaigning, this server waits until that campaign times out.
+        Servers that have waited more often go first. Without this rule, servers that cannot win
+        could block a better candidate forever.
         """
         node = self._node
         campaign_at = self._watchdog_from(node.now + grace_us)
@@ -145,7 +147,8 @@ class Follower:
             or not has_readable_voters(entries)
         ):
             node.log_message(
-                "dropped entries from the leader: their hashes do not continue this log", "error"
+                "ignored entries from the leader because their hashes do not match the local log",
+                "error",
             )
             return
         late = bool(entries) and entries[0].index <= node.commit
@@ -212,7 +215,10 @@ class Follower:
             self._ack_due = self._node.durability.durable_index < self.verified
 
     def _extend_candidate_time(self) -> None:
-        """Give the candidate more time to win, once our promise is durable and can be sent."""
+        """Give the candidate more time to win when this server's promise has reached the disk.
+
+        The promise cannot be sent any earlier.
+        """
         node = self._node
         if self._promise_pending and node.promise_write_id <= node.durability.durable_write_id:
             self._promise_pending = False
@@ -272,7 +278,9 @@ class Follower:
             return min(self._suspect_at, self._campaign_at) if self._votes() else None
         heard = node.detector.last_heard
         read = self.reads.deadline(node.timing.read_round_us)
-        assert heard is not None, "following a leader that has sent no message"
+        assert heard is not None, (
+            "the follower has a leader but has never received a message from it"
+        )
         at = max(self._probe_at, heard + node.timing.probe_after_us)
         suspect_at = node.detector.deadline()
         if suspect_at is not None and suspect_at < at:

@@ -58,8 +58,10 @@ WRITES_IN_FLIGHT_MAX = 1
 so allowing more writes would only make each batch smaller.
 """
 _MIN_TENURE_WRITES = 8
-"""Minimum time for which a leader serves with a majority before it prepares a new ballot to include
-one more server. The unit is the duration of a disk write.
+"""Minimum duration of a leadership, measured in disk writes.
+
+During this time, a leader that has a majority does not start a new ballot just to gain one more
+follower.
 """
 
 
@@ -71,7 +73,7 @@ class Leader:
         self.serving = False
         """Whether the no-op is committed and applied, so that clients may be served."""
         self.leavers_known_at = 0
-        """Time by which every server that wants to leave will have informed this leader."""
+        """Time by which this leader can expect to know which servers want to leave."""
         self._noop_index = node.log.last_index + 1
         self._peers: dict[NodeId, FollowerProgress] = {
             peer: FollowerProgress(
@@ -91,8 +93,8 @@ class Leader:
         self._missing: tuple[NodeId, ...] = ()
         self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
         self._follower_reads: dict[int, tuple[NodeId, int]] = {}
-        """The sender and request number of each pending `ReadIndex` request from a follower, by
-        read id.
+        """Pending `ReadIndex` requests from followers. Maps each read id to the sender and the
+        request number.
         """
         self._next_follower_read_id = -1
         self.changes = Reconfiguration(node, self)
@@ -411,8 +413,9 @@ class Leader:
         self._count_acks()
 
     def _count_acks(self) -> None:
-        """Commit the entries that are durable on a quorum, provided that they include this leader's
-        no-op.
+        """Commit the entries that a quorum has stored durably.
+
+        Nothing is committed until a quorum has stored this leader's no-op entry.
         """
         node = self._node
         held = {peer: each.verified for peer, each in self._peers.items()}
@@ -499,10 +502,11 @@ class Leader:
         self._heartbeat_at = node.now + node.timing.heartbeat_us
 
     def _has_quorum_without_lost(self) -> bool:
-        """Return whether there is a quorum without the followers whose links were lost.
+        """Return whether the leader has a quorum, not counting followers that lost their links.
 
-        Only then may those followers learn that their disks were rolled back, and give up their
-        votes. Without a quorum, the votes could never be reassigned to their new ids.
+        Such a follower may have a rolled-back disk, and gives up its vote when the leader reveals
+        this. The leader needs a quorum to reassign that vote to the follower's new id, so it
+        reveals nothing without a quorum.
         """
         certain = [
             peer
@@ -531,7 +535,7 @@ class Leader:
         return at if until is None else min(at, until)
 
     def discount_pause(self, late_us: int) -> None:
-        """Discount a pause of this process from the followers' silence."""
+        """Adjust for a pause of this process, so that the followers do not appear silent."""
         for progress in self._peers.values():
             progress.last_heard = min(progress.last_heard + late_us, self._node.now)
 
@@ -588,15 +592,15 @@ class Leader:
         return progress is not None and now - progress.last_heard <= quorum_us
 
     def is_replaced(self, peer: NodeId) -> bool:
-        """Return whether the peer is silent and exactly one newer server has its name.
+        """Return whether a new server has replaced the peer.
 
-        This happens with a container that has no volume, or with a server that had to take a new
-        id. The leader then need not wait for the old id to return.
+        A peer counts as replaced if it is silent and exactly one newer server has the same name.
+        This happens when a container has no volume, or when a server had to take a new id. The
+        leader then need not wait for the old id to return.
 
-        If the new server joined with an empty log, it has just replaced the peer. Otherwise it may
-        predate this leadership and have the same name by coincidence, so the peer is given enough
-        time for a restart. This is only an optimization: if the peer does return, it becomes a
-        learner.
+        If the new server joined with an empty log, the peer counts as replaced at once. Otherwise
+        the two names may match by coincidence, so the peer gets enough time to restart. A wrong
+        guess is harmless, because a peer that returns becomes a learner.
         """
         progress, name = self._peers.get(peer), self.name_of(peer)
         if progress is None or self.reaches(peer):
@@ -651,10 +655,11 @@ class Leader:
         node.become_candidate(f"{node.name_of(source)} has promised a later term", above=above)
 
     def _may_defer_reprepare(self) -> bool:
-        """Return whether this leadership is recent and has a quorum that accepts it.
+        """Return whether the leader may postpone starting a new ballot.
 
-        Preparing a new ballot takes two writes, during which no client is served. On slow disks, a
-        server that keeps restarting would otherwise end every leadership as soon as it began.
+        It may do so if it was elected recently and a quorum accepts its current ballot. A new
+        ballot takes two disk writes, and no client is served meanwhile. Without the delay, a server
+        that keeps restarting could end every leadership on slow disks as soon as it began.
         """
         node = self._node
         willing = [
@@ -702,16 +707,22 @@ class Leader:
 
     def check(self) -> None:
         node = self._node
-        assert self.ballot.node == node.self_id, "leading in another server's ballot"
-        assert self.ballot == node.promised, "the leader's ballot differs from its promise"
+        assert self.ballot.node == node.self_id, (
+            "the leader uses a ballot that belongs to another server"
+        )
+        assert self.ballot == node.promised, (
+            "the leader's ballot is not the ballot that it promised"
+        )
         for peer, progress in self._peers.items():
             assert progress.verified <= node.log.last_index, (
-                f"{peer:x} verified an index beyond the end of the log"
+                f"the verified index of follower {peer:x} is beyond the end of the log"
             )
         target = self.transfer.target
         assert target is None or target in self._peers, "the transfer target is not a follower"
         if self.serving:
-            assert node.commit >= self._noop_index, "serving before the no-op is committed"
+            assert node.commit >= self._noop_index, (
+                "the leader is serving clients before its no-op entry is committed"
+            )
 
 
 def _command_bytes(command: LogCommand) -> int:

@@ -68,10 +68,10 @@ class LeadershipTransfer:
         self.advance()
 
     def successors(self) -> list[NodeId]:
-        """Return the other members of the latest voter set.
+        """Return the possible successors, which are the other members of the latest voter set.
 
-        A server that is only in the previous set is excluded, because it would lose its vote while
-        leading as soon as the change commits.
+        Members of only the previous set do not qualify. They will lose their votes as soon as the
+        change commits.
         """
         node = self._node
         current = node.membership.current()

@@ -46,7 +46,9 @@ class Log:
         self._positions: list[Position] = []
         self._times_us = array("Q")
         self._bytes = array("Q")
-        """Cumulative payload size up to each entry, including compacted entries."""
+        """Running total of the payload bytes at each entry. The total includes compacted
+        entries.
+        """
         self._bodies: dict[int, Entry] = {}
         self._body_bytes = 0
         self._oldest_body = self.base.index + 1
@@ -57,8 +59,10 @@ class Log:
         self.dissolved: Entry | None = None
         """The entry that dissolves this cluster, whether committed or not, or None."""
         self.voter_indexes: tuple[int, ...] = () if base is None else (base.voters_index,)
-        """Ascending indexes of the voter entries, including the entry in force at the base. Every
-        change creates a new tuple.
+        """Indexes of the entries that define a voter set, in ascending order.
+
+        This includes the voter set that applies at the start of the log. Every change creates a new
+        tuple.
         """
 
     def voters_at(self, index: int) -> VoterSet:
@@ -67,14 +71,16 @@ class Log:
         if base is not None and index == base.voters_index:
             return base.voters
         entry = self._bodies.get(index)
-        assert entry is not None, "bodies of voter entries are never evicted"
+        assert entry is not None, (
+            "a voter entry is missing from memory, but voter entries must never be evicted"
+        )
         return decode_voters(entry.payload)
 
     def base_at(self, index: int) -> BaseRecord:
-        """Return the base record that replaces the entries up to `index` in a compaction.
+        """Return the `BaseRecord` that summarizes the log up to `index`, for use in a compaction.
 
-        The log must hold `index`, and `index` must be committed, so that the last voter set at or
-        before `index` is the set in force.
+        The entry at `index` must be in the log and must be committed. Otherwise the voter set in
+        the record might not be final.
         """
         position = self.position(index)
         assert position is not None
@@ -102,8 +108,9 @@ class Log:
         return count > 0 and self._bytes[count - 1] - self._bytes[0] >= limits.log_keep_bytes // 4
 
     def compactable_index(self, entries: int, max_bytes: int) -> int:
-        """Return the highest index that may be compacted while keeping the last `entries` entries
-        or `max_bytes` bytes, whichever is less.
+        """Return the highest index up to which the log may be compacted.
+
+        The log keeps its newest entries, up to a limit of `entries` entries and `max_bytes` bytes.
         """
         by_count = self.last_index - entries
         if not self._bytes:
@@ -142,7 +149,9 @@ class Log:
         return self._positions[offset] if 0 <= offset < len(self._positions) else None
 
     def holds(self, position: Position) -> bool:
-        """Return whether this log contains this exact entry, and so all that precede it."""
+        """Return whether the log contains the entry at `position`. If so, all earlier entries match
+        too.
+        """
         return self.position(position.index) == position
 
     def body(self, index: int) -> Entry | None:

@@ -108,8 +108,8 @@ class Node(Replica):
     def deadline(self) -> int | None:
         """Return the time at which to call `is_due`.
 
-        Routine events can only postpone the actual deadline, so they do not cause it to be
-        recomputed.
+        The result is cached. Routine events do not invalidate the cache, because they can only
+        postpone the deadline.
         """
         if not self._deadline_known:
             self._deadline = self._earliest()
@@ -139,8 +139,9 @@ class Node(Replica):
     # --- role transitions -------------------------------------------------------------------------
 
     def become_follower(self, leader: NodeId | None, ballot: Ballot, grace_us: int = 0) -> None:
-        """Follow `leader` in `ballot`. If `leader` is None, wait at least `grace_us` for a leader
-        to appear.
+        """Become a follower of `leader` in `ballot`.
+
+        If `leader` is None, wait at least `grace_us` for a new leader before calling an election.
         """
         old = self.role
         self._leave_role(old)
@@ -183,7 +184,10 @@ class Node(Replica):
         most up-to-date of their logs.
         """
         if ballot != self.promised or ballot.node != self.self_id:
-            raise InvariantBroken(f"cannot lead in {ballot}, promised {self.promised}")
+            raise InvariantBroken(
+                f"cannot become leader in ballot {ballot}: this server has promised ballot "
+                f"{self.promised}"
+            )
         self.leader = self.self_id
         self.leader_ballot = ballot
         self.campaigns.failed = 0
@@ -208,7 +212,9 @@ class Node(Replica):
             self.emit(ReadFailed(request_ids, "no_leader"))
 
     def may_campaign(self) -> bool:
-        """Return whether this node is a leaderless voter that is free to campaign now."""
+        """Return whether this node may start a campaign now. Only a voter without a leader may do
+        so.
+        """
         return (
             self.bootstrap is None
             and not self.outdated
@@ -258,8 +264,12 @@ class Node(Replica):
     def check(self) -> None:
         log, role, promised = self.log, self.role, self.promised
         last, applied, durable = log.last_index, self.applied, self.durability.durable_index
-        assert promised >= log.last.ballot, "the last entry's ballot is above the promise"
-        assert promised >= self.leader_ballot, "the leader's ballot is above the promise"
+        assert promised >= log.last.ballot, (
+            "the ballot of the last entry is higher than the promised ballot"
+        )
+        assert promised >= self.leader_ballot, (
+            "the leader's ballot is higher than the promised ballot"
+        )
         assert applied <= self.commit <= last, "expected applied <= commit <= last"
         assert applied <= durable <= last, "expected applied <= durable <= last"
         self.membership.check(self.commit)
@@ -270,7 +280,7 @@ class Node(Replica):
         if self._deadline_known:
             earliest, known = self._earliest(), self._deadline
             assert earliest is None or (known is not None and known <= earliest), (
-                "the cached deadline is too late"
+                "the cached deadline is later than the actual deadline"
             )
         self._checked = max(log.base.index, min(self._checked, last))
         while self._checked < last:

@@ -35,16 +35,16 @@ class FollowerProgress:
     sent: int = 0
     """Last index sent during catch-up."""
     covered: int = 0
-    """Index of the last entry in the catch-up message that carried all the missing entries at
-    once.
+    """Last index of the catch-up message, if a single message was enough to carry all missing
+    entries.
     """
     in_ballot: bool = False
-    """Whether the follower has promised this ballot or responded in it, so that the ballot is on
-    its disk.
+    """Whether the follower has stored the leader's ballot on disk. A promise or any other response
+    in this ballot proves that it has.
     """
     rejects_ballot: bool = False
-    """Whether the follower has promised a higher ballot. It can follow only after the leader
-    prepares a ballot above that promise.
+    """Whether the follower has promised a higher ballot than the leader's. If so, the leader must
+    start an even higher ballot to win the follower back.
     """
     max_verified: int = 0
     """Highest index ever acknowledged in this ballot, even over a link that was later lost."""
@@ -62,8 +62,8 @@ class FollowerProgress:
     served_since: int = field(init=False)
     """Time at which the follower joined, or at which this leadership began."""
     abstains: bool | None = None
-    """Whether the follower reported that it must be promoted only on request, or None if it has not
-    reported.
+    """Whether the follower has opted out of automatic promotion to voter. None means that it has
+    not said yet.
     """
 
     @served_since.default
@@ -79,8 +79,10 @@ class FollowerProgress:
 
     @property
     def acknowledged(self) -> int | None:
-        """Index that the follower must hold even after a restart, or None if it has not responded
-        in this ballot.
+        """Highest index that the follower has acknowledged, or None if it has not responded in this
+        ballot.
+
+        The follower must still have this entry after a restart.
         """
         return self.max_verified if self.in_ballot else None
 
@@ -100,7 +102,9 @@ class FollowerProgress:
 
 
 _TIMES_SLOWER = 3
-"""Two syncs on the same disk often differ by a factor of two."""
+"""A leader's write counts as slow only if it takes this many times longer than the followers'
+writes. A factor of two is normal even on a single disk.
+"""
 
 
 class LeaderDiskMonitor:
@@ -111,11 +115,12 @@ class LeaderDiskMonitor:
         self.appended_at = node.now
         """Time at which the leader appended its last entry."""
         self._measured_at = -1
-        """Time at which the leader appended the entry for which `_others_us` was measured."""
+        """Append time of the entry that `_others_us` refers to."""
         self._others_us = 0
-        """Time that the followers took to make the last entry durable. It is measured from the
-        append, because the leader's own write may have started later, after waiting for another
-        write.
+        """Time that the followers needed to store the last entry durably.
+
+        The measurement starts when the entry is appended. The leader's own write may start later,
+        because it can be queued behind another write.
         """
 
     def is_too_slow(self, acknowledged: Mapping[NodeId, int]) -> bool:

@@ -26,7 +26,9 @@ class Holdout(NamedTuple):
     protocol: int
     """The member's protocol version, or 0 if it is unknown."""
     reached: bool
-    """Whether the member has responded recently, or has not had time to respond yet."""
+    """Whether the member counts as reachable. It does if it responded recently, or if it is too
+    early to expect a response.
+    """
 
 
 class Protocols:

@@ -76,7 +76,7 @@ class Membership:
         self._seen: tuple[int, ...] | None = None
         """The log's `voter_indexes` at the last refresh."""
         self.unknown_from = 0
-        """Index of the first voter entry that was not known to be committed at the last refresh."""
+        """Index of the first voter set that may be uncommitted, as of the last `refresh` call."""
         self.sets: VoterSets = ()
         """The active voter sets."""
         self.voters: tuple[NodeId, ...] = ()
@@ -87,12 +87,11 @@ class Membership:
         return self._log.voters_at(self._log.voter_indexes[-1]) if self._log.voter_indexes else None
 
     def _indexes_in_play(self, commit: int) -> list[int]:
-        """Return the indexes of the last committed voter entry and of the next one, if there is
-        one.
+        """Return the log indexes of the active voter sets.
 
-        A voter entry is appended only after the previous voter entry is committed. Even a server
-        that has forgotten its commit index therefore knows that all voter entries but the last are
-        committed.
+        These are the last committed set and, if there is one, the set after it. A voter set is
+        appended only after the previous set is committed. All sets but the last are therefore
+        committed, even if this server has forgotten its commit index.
         """
         indexes = self._log.voter_indexes[-2:]
         committed = [index for index in indexes if index <= commit]
@@ -110,9 +109,11 @@ class Membership:
     def check(self, commit: int) -> None:
         """Assert that the cache is up to date."""
         assert self._seen is self._log.voter_indexes, (
-            "the log's voter sets changed without a refresh"
+            "the voter sets in the log changed, but the cache was not refreshed"
         )
-        assert commit < self.unknown_from, "a voter set was committed without a refresh"
+        assert commit < self.unknown_from, (
+            "a voter set was committed, but the cache was not refreshed"
+        )
 
     def describe(self, commit: int) -> tuple[VotersInPlay, ...]:
         """Return the active voter sets, in the form in which a promise reports them."""

@@ -1,8 +1,8 @@
 """Checks that the members of a proposed voter set are able to vote right now.
 
-The leader's information may be stale, because it was paused or has lost contact with its followers.
-A follower that responds may also have a stalled disk. A reconfiguration made at such a moment could
-be impossible to undo, because undoing it requires the new voters.
+The leader's information may be stale, for example after a pause or a loss of contact. A follower
+may also respond although its disk has stalled. Changing the voters at such a moment is dangerous,
+because the change cannot be undone without the new voters.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ if TYPE_CHECKING:  # The leader imports this module.
 
 
 class Readiness:
-    """A check that the leader polls until a proposed voter set has proved that it is available."""
+    """Checks whether the servers in a proposed voter set are available. The leader polls until they
+    are.
+    """
 
     def __init__(self, node: Replica, leader: Leader) -> None:
         self._node = node
@@ -33,8 +35,8 @@ class Readiness:
         self._sent_at = node.now
         self._timeout_us = 0
         self._tested: tuple[NodeId, ...] = ()
-        """The voter set that the entry at `_test_index` tests. It is kept if the leader briefly
-        considers another set.
+        """The voter set for which the test entry was appended. The value is kept if the leader
+        briefly considers another set.
         """
         self._test_index = 0
         """Index of the test entry. A server that acknowledges it has proved that it can write."""
@@ -53,8 +55,13 @@ class Readiness:
     def probe(self, voters: tuple[NodeId, ...], present: tuple[NodeId, ...]) -> bool:
         """Probe the members of a proposed voter set, and return whether the set is ready.
 
-        The set is ready when all new voters, a majority of `voters` and a majority of the `present`
-        voters have responded since the check began, and the new voters have written an entry.
+        The set is ready when these conditions hold:
+
+        - Every new voter has responded and has written an entry.
+        - A majority of the proposed `voters` has responded.
+        - A majority of the `present` voters has responded.
+
+        Only responses since the start of the check count.
         """
         node, timing = self._node, self._node.timing
         newcomers = set(voters) - set(present)

@@ -18,8 +18,8 @@ from distinv.entry import NodeId
 
 _DOUBLINGS_MAX = 4
 _IN_FLIGHT_MAX = 16
-"""Maximum number of requests in flight. Since the retry timeout doubles, this is enough for a
-response that takes two seconds.
+"""Maximum number of unanswered requests. The retry timeout doubles each time, so this limit allows
+a response to take two seconds.
 """
 
 
@@ -91,11 +91,10 @@ class ReadRounds:
 
 
 class ReadIndexRequests:
-    """A follower's queue of reads, and its numbered `ReadIndex` requests to the leader.
+    """Queues a follower's reads, and numbers the `ReadIndex` requests that it sends to the leader.
 
-    A process keeps one instance for its whole life, so that no number is reused. This matters
-    because a response can be so late that the follower has suspected the leader and followed it
-    again in the meantime.
+    A process uses a single instance, so a request number is never reused. This matters because a
+    response can arrive very late, even after the follower has lost and regained its leader.
     """
 
     def __init__(self) -> None:
@@ -103,7 +102,9 @@ class ReadIndexRequests:
         self._dequeued = 0
         """Total number of reads that have left the queue."""
         self._in_flight: dict[int, int] = {}
-        """For each request in flight, the total number of reads queued before it."""
+        """Maps each unanswered request to the total number of reads that had been queued when it
+        was sent.
+        """
         self._number = 0
         self._sent_at = 0
         self._unanswered_since = 0

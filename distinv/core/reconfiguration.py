@@ -1,15 +1,14 @@
 """Reconfiguration: the leader changes the voter set one committed entry at a time.
 
-Each such entry contains the whole new set. The leader appends no change before its own no-op is
-committed, or while an earlier change may still be uncommitted. This ensures that at most two sets
-are active: the new set and its predecessor. (Raft's single-server changes originally lacked the
-no-op rule; see Ongaro's thesis, chapter 4.) A new server remains a learner until it has kept up for
-a while.
+Each entry contains the whole new set. Before the leader appends a change, its own no-op and all
+earlier changes must be committed. At most two sets are therefore active: the new set and the
+previous set. (Raft's single-server changes originally lacked the no-op rule; see Ongaro's thesis,
+chapter 4.) A new server remains a learner until it has kept up for a while.
 
-Once a set is committed, the leader appends it a second time. The second entry proves, in the log
-itself, that the first is committed. This matters because a server can forget its commit index in a
-restart, and would then need a majority of the old voters again. A removed voter therefore keeps
-running until the second entry is committed too and a majority of the new set knows that.
+Once a set is committed, the leader appends the set a second time. The second entry proves that the
+first entry is committed. Without this proof, a server that forgot its commit index in a restart
+would need a majority of the old voters again. A removed voter therefore keeps running until a
+majority of the new set knows that the second entry is committed.
 """
 
 from __future__ import annotations
@@ -53,7 +52,9 @@ class _VoteRequest:
 
 
 class Reconfiguration:
-    """Manages the voter set for one leadership, from its first commit to its end."""
+    """Manages the voter set on behalf of a leader, from the leader's first commit until it steps
+    down.
+    """
 
     def __init__(self, node: Replica, leader: Leader) -> None:
         self._node = node
@@ -61,21 +62,27 @@ class Reconfiguration:
         self._since = node.now
         self._next_check_at = node.now + node.timing.autopilot_us
         self._commits = deque([(node.now, node.log.last_index)])
-        """The (time, commit index) at each heartbeat of the last second. A follower counts as
-        keeping up if it durably holds everything up to the oldest of these indexes.
+        """Samples of (time, commit index), taken at each heartbeat during the last second.
+
+        A follower is keeping up if it has durably stored the log up to the oldest sample.
         """
         self._readiness = Readiness(node, leader)
         self.requests: list[_VoteRequest] = []
         self._transfers: list[int] = []
         """Ids of the requests that are waiting for a leadership transfer to finish."""
         self._unconfirmed: set[NodeId] = set()
-        """Servers that may be removed only if enough other voters remain."""
+        """Servers whose removal the operator has not confirmed. They are removed only if enough
+        voters remain.
+        """
         self._deferred: set[NodeId] = set()
-        """Servers whose removal was requested, and rejected with "not_yet"."""
+        """Servers that could not be removed yet. The leader answered their removal requests with
+        "not_yet".
+        """
         self._requested_votes: dict[NodeId, bool] = {}
-        """Whether each server should vote, according to admin requests. A server's entry is dropped
-        when it falls silent. A server that knows of its removal reports it in
-        `HeartbeatAck.abstains`, so that later leaders learn of it too.
+        """Maps a server to whether an operator wants it to vote.
+
+        The leader forgets a server that falls silent. Later leaders learn of a removal from the
+        removed server, through `HeartbeatAck.abstains`.
         """
 
     # --- requests -----------------------------------------------------------------------------
@@ -221,7 +228,9 @@ class Reconfiguration:
 
     @property
     def _appended_twice(self) -> bool:
-        """Whether the latest voter set has been appended twice (see the module docstring)."""
+        """Whether the latest voter set is in the log twice. The second entry proves that the first
+        is committed.
+        """
         log = self._node.log
         last = [log.voters_at(index).ids for index in log.voter_indexes[-2:]]
         return len(last) < 2 or last[0] == last[1]
@@ -361,16 +370,18 @@ class Reconfiguration:
         return self._requested_votes.get(server) is False
 
     def wants_to_leave(self, server: NodeId) -> bool:
-        """Return whether the server is leaving, or will ask to leave again once this leader has
-        discovered the learners.
+        """Return whether the server is leaving or is expected to ask again.
+
+        A new leader postpones some requests to leave until it has discovered the learners.
         """
         return self.is_leaving(server) or (server in self._deferred and not self._settled)
 
     def _abstains(self, server: NodeId) -> bool:
-        """Return whether a learner may have been removed and has not been asked to vote again.
+        """Return whether a learner must be left out of automatic promotion.
 
-        The learner may be the only server that knows of its removal, so it is assumed to abstain
-        until it reports otherwise.
+        An operator may have removed the learner, and only the learner may remember that. The
+        learner is therefore left out until it reports that it may vote, or until an operator asks
+        to promote it.
         """
         progress = self._leader.progress_of(server)
         may = progress is not None and progress.abstains is not False
@@ -391,7 +402,7 @@ class Reconfiguration:
         removed = [node.name_of(each) for each in sorted(before - after)]
         words = [f"adding {', '.join(added)}"] if added else []
         words += [f"removing {', '.join(removed)}"] if removed else []
-        node.log_message(f"proposing {len(voters)} voters: {'; '.join(words)}")
+        node.log_message(f"proposing a new set of {len(voters)} voters: {'; '.join(words)}")
         leader.append_voters(encode_voters(chosen))
 
     # --- pending requests ---------------------------------------------------------------------
@@ -437,13 +448,16 @@ class Reconfiguration:
         return known and self._appended_twice
 
     def on_silent(self, peer: NodeId) -> None:
-        """Forget the admin request about a dropped learner, so that it can rejoin."""
+        """Forget any admin request about a learner that has gone silent, so that the learner can
+        rejoin later.
+        """
         self._requested_votes.pop(peer, None)
 
     def on_abstains(self, peer: NodeId) -> None:
-        """Handle a peer's report of whether it abstains from voting.
+        """Handle a report in which a peer says whether it abstains from voting.
 
-        From now on, the peer itself remembers the admin request about its vote.
+        The leader may then forget the admin request about this peer, because the peer remembers the
+        outcome.
         """
         self._settle_requests()
         if peer not in self._voting() and not any(each.server == peer for each in self.requests):

@@ -1,7 +1,8 @@
-"""Consensus state shared by all roles: the promise, the voter sets and the commit rules.
+"""Consensus state that all roles share: the promised ballot, the voter sets and the commit rules.
 
-The roles use the methods defined here, each of which preserves the invariants in docs/protocol.md.
-Outgoing messages and records are collected with `emit`, `hold` and `record`.
+The roles change this state through the methods in this module. Each method preserves the invariants
+in docs/protocol.md. The methods `emit`, `hold` and `record` collect the outgoing messages and
+records.
 """
 
 from __future__ import annotations
@@ -37,30 +38,35 @@ from distinv.wire.messages import BallotRejected, Promise
 
 
 _DOUBLINGS_MAX = 3
-"""Limit on the backoff. A campaign needs two round trips and two writes, each of which may take a
-second (`disk_stall_us`).
+"""Maximum number of times that the campaign timeout doubles.
+
+A campaign needs two round trips and two disk writes. A write may take a second (`disk_stall_us`).
 """
 
 
 @define(eq=False)
 class Campaigns:
     quiet_until: int
-    """Earliest start of a campaign, while another server is campaigning or after this node's
-    campaign failed.
+    """Earliest time at which this node may campaign. The node waits while another server is
+    campaigning, and after a failed campaign of its own.
     """
     late_until: int
-    """Earliest start of a campaign after a pause of this process, so that the node listens for a
-    leader first. Repeated pauses do not extend it, or a cluster of slow machines would never elect
-    a leader.
+    """Earliest time at which this node may campaign after its process was paused.
+
+    The delay gives the node time to hear from a leader. Further pauses do not extend the delay,
+    because slow machines would then never elect a leader.
     """
     failed: int = 0
     """Number of failed campaigns, by this node and by others."""
     campaign_at: int | None = None
-    """Time at which to campaign if there is still no leader. It is None once a leader has
-    replicated an entry or this node has campaigned.
+    """Time at which this node campaigns if there is still no leader.
+
+    The time is reset to None when the node campaigns or when a leader replicates an entry.
     """
     waited_for: int = 0
-    """Number of other campaigns that this node has waited for since `campaign_at` was set."""
+    """Number of times that this node has postponed its scheduled campaign for another server's
+    campaign.
+    """
     forfeited: bool = False
     """Whether this node has already forfeited a campaign to a more up-to-date server."""
 
@@ -127,7 +133,7 @@ class Role(Protocol):
     def deadline(self) -> int | None: ...
     def on_time(self) -> None: ...
     def discount_pause(self, late_us: int) -> None:
-        """Adjust the timers for a pause of this process that lasted `late_us`."""
+        """Postpone the timers, because this process was paused for `late_us`."""
         ...
 
     def end_turn(self) -> None: ...
@@ -158,10 +164,10 @@ class Replica(Sequencer):
         self.random = startup.random
         self.preempt = preempt
         self._abstains_from: int | None = None
-        """Index of the voter set that removed this server on request, or None.
+        """Log index of the voter set in which an operator removed this server, or None.
 
-        The server abstains from voting until a later voter set, also created on request, includes
-        it. This is not persisted, because restarting a server is taken as a wish to use it again.
+        The server abstains from voting until an operator adds it again. The index is not saved to
+        disk, because restarting a server signals that it should be used again.
         """
         self.sets: VoterSets = ()
         """The active voter sets (invariant 5)."""
@@ -255,11 +261,13 @@ class Replica(Sequencer):
         return f"{node:016x}"
 
     def accepts(self, source: NodeId, ballot: Ballot) -> bool:
-        """Return whether `source` owns the ballot (invariant 1) and its term is not too far ahead.
+        """Return whether a ballot from `source` is acceptable.
 
-        If the term is too far ahead and this server has no leader, it raises its promise by
-        `TERM_JUMP_MAX` terms, to a ballot that no server owns. Without this step, a new server, or
-        a server that was away while the term jumped, could never catch up.
+        The ballot must belong to `source` (invariant 1), and its term must not be too far ahead.
+
+        If the term is too far ahead, a server without a leader advances its own promise by
+        `TERM_JUMP_MAX` terms. The promised ballot belongs to no server. These steps let a new or
+        long-absent server catch up with the cluster's term.
         """
         if ballot.node != source:
             return False
@@ -274,7 +282,10 @@ class Replica(Sequencer):
         turn's write.
         """
         if ballot <= self.promised:
-            raise InvariantBroken(f"promise {ballot} is not above {self.promised}")
+            raise InvariantBroken(
+                f"cannot promise ballot {ballot}: it must be higher than the current promise "
+                f"{self.promised}"
+            )
         self.promised = ballot
         self.last_promise = None
         self.record(PromiseRecord(ballot))
@@ -336,12 +347,11 @@ class Replica(Sequencer):
             self.emit(MembersChanged())
 
     def wants_log(self) -> bool:
-        """Return whether this server should ask for the log, because no leader is sending it
-        entries.
+        """Return whether this server should ask for the log, which it must do whenever it has no
+        leader.
 
-        This applies even if the local log lists this server as a voter, because it may have been
-        removed since. Only a leader could report the removal, and no leader would have this server
-        among its followers.
+        A voter must ask too, because it may have been removed without knowing it. A leader does not
+        contact a removed server unless that server asks.
         """
         return not self.hears_leader()
 
@@ -370,33 +380,33 @@ class Replica(Sequencer):
 
     @property
     def campaign_us(self) -> int:
-        """Timeout of any server's campaign, measured from when `Prepare` is sent.
+        """Time that a campaign may take after the candidate has sent `Prepare`.
 
-        It allows for two writes, because a voter may have to finish another write before its
-        promise. Only the base timeout doubles after a failure, not the allowance for writes.
-        Otherwise a server that keeps campaigning in vain would block the others for a minute each
-        time.
+        The timeout includes two disk writes, because a voter may have to finish another write
+        before it can store its promise. After a failure, the base timeout doubles, but the time for
+        the writes does not. Otherwise each failed campaign could block the other servers for a
+        minute.
         """
         return self.with_writes_us(self.campaigns.with_backoff_us(self.timing.campaign_us), 2)
 
     # --- conflicting histories --------------------------------------------------------------------
 
     def contradict(self, peer: NodeId, index: int) -> None:
-        """Start ignoring `peer`, whose log conflicts with ours at the committed `index`.
+        """Start ignoring `peer`, because its log conflicts with our committed entry at `index`.
 
-        This is possible only if disks have lost writes that they had acknowledged. The two
-        histories cannot be merged, but the servers that share a history can continue without the
-        others. The two servers therefore do not follow each other, vote for each other, or count
-        each other's votes until their link is reset, as happens when either restarts.
+        Such a conflict is possible only if disks have lost acknowledged writes. The two histories
+        cannot be merged, but servers that share a history can continue without the others. This
+        server and the peer do not follow each other, vote for each other, or count each other's
+        votes. That lasts until their link is reset, for example by a restart.
         """
         self.contradicting.add(peer)
         if self._contradictions.allows("", self.now):
             self.log_message(
-                f"the log of {self.name_of(peer)} contradicts entry {index}, which is committed "
-                "here. A server's disk was rolled back to an earlier state, so writes "
-                "acknowledged since then exist on one side only. This server will ignore that "
-                "server, and the side with a majority will continue. Stop the server on the "
-                "other side, keep its data directory for comparison, and restart it with an "
+                f"the log of {self.name_of(peer)} contradicts entry {index}, which this server "
+                "has committed. A server's disk was rolled back to an earlier state, so the two "
+                "servers now have different histories. This server will ignore the other "
+                "server, and the majority will continue. Stop the server that disagrees with "
+                "the majority, keep its data directory for comparison, and restart it with an "
                 "empty directory",
                 "error",
             )

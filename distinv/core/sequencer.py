@@ -160,8 +160,10 @@ class Sequencer(ABC):
 
     @property
     def protocol_confirmed(self) -> bool:
-        """Whether `cluster_protocol` is based only on reports received during this leadership.
-        Valid only while serving.
+        """Whether every follower has confirmed its protocol version to the current leader.
+
+        If not, `cluster_protocol` relies on older reports. The value is valid only while this
+        server is serving.
         """
         return True
 
@@ -179,7 +181,7 @@ class Sequencer(ABC):
         return ()
 
     def announced_addresses(self) -> Sequence[Address]:
-        """Return all addresses of the running servers that announce themselves in the log."""
+        """Return the addresses that the running servers have published in the shared log."""
         return ()
 
     def log_status(self) -> LogStatus | None:
@@ -193,10 +195,13 @@ class Sequencer(ABC):
         base, end = self.log.base.index, self.log.last_index
         if self.applied < base:
             raise InvariantBroken(
-                f"the store is at {self.applied}, but the journal begins after {base}"
+                f"the store has applied only up to entry {self.applied}, but the journal begins "
+                f"after entry {base}"
             )
         if self.applied > end:
-            raise InvariantBroken(f"the store is at {self.applied}, but the journal ends at {end}")
+            raise InvariantBroken(
+                f"the store has applied entry {self.applied}, but the journal ends at entry {end}"
+            )
 
     def read_clock(self, wall_us: int, now: int, slept_us: int = 0) -> None:
         """Record a wall-clock reading before each turn (see `WallClock.read`)."""
@@ -242,10 +247,10 @@ class Sequencer(ABC):
 
     @property
     def may_fetch_snapshot(self) -> bool:
-        """Whether the journal has durably recorded the latest snapshot.
+        """Whether it is safe to fetch another snapshot.
 
-        Until then, crash recovery needs that snapshot's header to interpret the store, and fetching
-        another snapshot would overwrite the header.
+        It is safe once the journal has durably recorded the previous snapshot. Until then, crash
+        recovery needs the previous snapshot's header, which a new fetch would overwrite.
         """
         return self.snapshot_write_id <= self.durability.durable_write_id
 
@@ -261,8 +266,9 @@ class Sequencer(ABC):
         return _DEAD_DISK * self.timing.disk_stall_us
 
     def with_writes_us(self, time_us: int, writes: int) -> int:
-        """Return `time_us` plus the time that `writes` consecutive writes are expected to take,
-        judging by the local disk.
+        """Return `time_us` plus the expected duration of `writes` disk writes.
+
+        The estimate is based on the speed of the local disk.
         """
         return time_us + writes * self.durability.slowest_us
 

@@ -27,9 +27,11 @@ class Skip(Enum):
     """Reason why a logged command is skipped."""
 
     DUPLICATE = "duplicate"
-    """The command's number was already decided. Its result may have been dropped since."""
+    """A command with this number was already applied. The result may no longer be stored."""
     GAP = "gap"
-    """The previous number has not been applied yet. A later attempt may be admitted."""
+    """The previous command of the session has not been applied yet. This command may succeed if it
+    is sent again.
+    """
     EXPIRED = "expired"
     """The session does not exist or is closed. This is permanent."""
 
@@ -45,7 +47,9 @@ class Session:
     """Log position (stamp) of the session's last command. It determines the order of eviction."""
     used_us: int
     last: int = 0
-    """The last number decided. Numbers are decided without gaps."""
+    """Number of the last command applied in this session. All earlier commands have been applied
+    too.
+    """
     closed: bool = False
     """Whether the session is closed, so that no command after `last` will ever be applied."""
     results: dict[int, bytes] = field(factory=dict)
@@ -124,7 +128,9 @@ class SessionTable:
         self._nonces = {session.nonce: session.id for session in ordered if not session.closed}
         self._changed: dict[int, None] = {}
         self._newest: Session | None = None
-        """The most recently used session, if it is already marked as changed."""
+        """The most recently used session, or None if that session has not been marked as changed
+        yet.
+        """
         self.due_us = 0
         """Time at which to call `expire`. No session expires earlier."""
 
@@ -139,9 +145,10 @@ class SessionTable:
         return self._nonces.get(nonce)
 
     def open(self, nonce: int, name: str, stamp: int, now_us: int, session: int = 0) -> int:
-        """Open a session and return its id, which is `session` if given and `stamp` otherwise.
+        """Open a session and return its id.
 
-        If an open session already has this nonce, return that session's id instead.
+        The id is `session` if that is given, and `stamp` otherwise. If an open session already has
+        this nonce, return the id of that session instead.
         """
         known = self._nonces.get(nonce)
         if known is not None:
@@ -176,8 +183,9 @@ class SessionTable:
         return state if number == state.last + 1 else Skip.GAP
 
     def has_room(self, state: Session, size: int) -> bool:
-        """Return whether a result of `size` bytes fits. If it does not, it must be recorded in
-        short form.
+        """Return whether the session has room for a result of `size` bytes.
+
+        If there is no room, the caller must record a shortened result.
         """
         return state.results_bytes + size <= self._limits.session_results_bytes
 
@@ -218,10 +226,10 @@ class SessionTable:
                 self.close(state.id)
 
     def start_clock(self, now_us: int) -> None:
-        """Treat all sessions as used at `now_us`, the log's first timestamp.
+        """Set the last-use time of every session to `now_us`, the first timestamp in the log.
 
-        Log time is 0 until a clock is trusted. Without this step, the jump from 1970 to the present
-        would expire every session.
+        Log time is 0 until the leader trusts a clock. Without this step, the jump from 1970 to the
+        present would expire every session.
         """
         for state in self._sessions.values():
             state.used_us = now_us

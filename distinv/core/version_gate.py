@@ -23,7 +23,7 @@ if TYPE_CHECKING:  # The leader imports this module.
 
 
 class VersionGate:
-    """The version gate of one leadership."""
+    """Prevents a leader from appending entries that some server cannot read."""
 
     def __init__(self, node: Replica, leader: Leader) -> None:
         self._node = node
@@ -35,8 +35,8 @@ class VersionGate:
             server: reported.at + node.timing.link_idle_us
             for server, reported in node.protocols.heard.items()
         }
-        """Learners that have not joined this leader yet, each with the time at which it stops
-        counting as a member.
+        """Learners that are expected to join this leader. Maps each learner to the time at which
+        the leader stops waiting for it.
         """
         self.protocol = PROTOCOL_VERSIONS[0]
         """The newest protocol version that all members support."""

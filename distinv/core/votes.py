@@ -29,10 +29,10 @@ def on_pre_vote(node: Replica, source: NodeId, message: PreVote) -> None:
 
 
 def was_removed(node: Replica, source: NodeId, voters_index: int) -> bool:
-    """Return whether `source` is neither a voter in the local log nor aware of a newer voter set.
+    """Return whether `source` appears to have been removed from the cluster.
 
-    Such a server is ignored, because a removed server that is unaware of its removal would
-    otherwise disrupt the cluster forever.
+    That is the case if the local log does not list `source` as a voter, and `source` has no newer
+    voter set. Such a server is ignored, because it could otherwise disrupt the cluster forever.
     """
     own = node.voters_index
     return own > 0 and voters_index <= own and not node.is_voter(source)
@@ -105,9 +105,7 @@ def on_ballot_rejected(node: Replica, source: NodeId, message: BallotRejected) -
 
 
 def proves_rollback(node: Replica, source: NodeId, heartbeat: Heartbeat) -> bool:
-    """Return whether the heartbeat proves that this server has forgotten something that it
-    acknowledged to this leader.
-    """
+    """Return whether the leader's heartbeat proves that this server has lost acknowledged data."""
     ballot, index = heartbeat.ballot, heartbeat.acknowledged
     if index is None or ballot.node != source or ballot < node.promised:
         # Entries acknowledged to an earlier leader may have been truncated legitimately.
@@ -120,8 +118,8 @@ def retire(node: Replica) -> None:
     node.outdated = True
     node.durability.drop_held()
     node.log_message(
-        "this server holds less than it has acknowledged, so its disk was rolled back to an "
-        "earlier state. It must not vote again under its current id",
+        "this server has lost data that it acknowledged, so its disk must have been rolled back "
+        "to an earlier state. The server must not vote again under its current id",
         "error",
     )
     node.become_follower(None, node.leader_ballot)

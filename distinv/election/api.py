@@ -23,8 +23,9 @@ from distinv.entry import Ballot, NodeId
 
 @frozen
 class SendElection:
-    """Action: send `body` to one peer, whose election of the same name receives it. The message may
-    be lost.
+    """Action: send `body` to one peer. The message may be lost.
+
+    The peer passes the message to its own election plugin, if that plugin has the same name.
     """
 
     to: NodeId

@@ -13,8 +13,9 @@ from random import Random
 from distinv.config import Timing
 
 _DOUBLINGS_MAX = 4
-"""The timeout grows from one to sixteen times `election_answer_us`. A campaign needs two round
-trips and two disk writes.
+"""Maximum number of times that the timeout doubles, starting from `election_answer_us`.
+
+The longest timeout must cover a campaign, which needs two round trips and two disk writes.
 """
 
 

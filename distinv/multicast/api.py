@@ -106,10 +106,10 @@ class Acknowledged(Protocol):
     """Optional interface for a strategy that keeps sent messages until they have arrived."""
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> Iterable[MulticastAction]:
-        """Note that `peer` has received all of its messages from the first `count` calls of
-        `on_send`.
+        """Record that `peer` has received the messages from the first `count` calls to `on_send`.
 
-        This is called a few milliseconds after sending for most messages, but not for all.
+        Only messages addressed to `peer` are meant. The server usually calls this method a few
+        milliseconds after sending a message, but it may skip some messages.
         """
         ...
 

@@ -32,8 +32,10 @@ class Fanout:
 
 
 class _Fanout(Fanout, OnlyLinks):
-    """`Fanout` with the `OnlyLinks` shortcut. It is a separate class so that subclasses and
-    wrappers of `Fanout` are still called.
+    """A `Fanout` that the server may bypass by sending directly over the links.
+
+    `Fanout` itself lacks the `OnlyLinks` marker, so that the server still calls subclasses and
+    wrappers.
     """
 
 

@@ -19,26 +19,29 @@ MARK = b"\xc1"
 _MARK = MARK[0]
 
 PLAIN = 0
-"""Wraps a message that itself begins with 0xC1."""
+"""Frame that wraps an ordinary message whose first byte happens to be the frame marker 0xC1."""
 PART = 1
 """Segment `number` of the stream. The message continues in the next segment."""
 LAST = 2
 """Segment `number` of the stream, and the last segment of its message."""
 BEGIN = 3
-"""Sent over the link: the receiver should expect segment `number` of this stream next, either from
-the group or over the link.
+"""Tells a receiver that the next segment of this stream is segment `number`.
+
+This frame is sent over the link. The segment may arrive over the link or by multicast.
 """
 ANNOUNCE = 4
-"""Sent to the group: all segments below `number` were sent. The content lists the servers that must
-acknowledge.
+"""Tells the multicast group that all segments below `number` have been sent. The content lists the
+servers that must acknowledge.
 """
 ACK = 5
 """Acknowledges all segments below `number`. The content lists the ranges of missing segments."""
 PROBE = 6
 """Sent to the group to find out which servers receive it. The content is padding."""
 HEARD = 7
-"""The response to `PROBE`, sent over the link. It also serves as an `ACK` of the stream that the
-receiver knows. If the receiver knows no stream, the stream id is 0.
+"""The response to a `PROBE`, sent over the link.
+
+This frame also acts as an `ACK` for the receiver's current stream. The stream id is 0 if there is
+no current stream.
 """
 
 _HEAD = Struct(">BBQQ")

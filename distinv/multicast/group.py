@@ -45,7 +45,7 @@ class GroupMulticast:
         self._context = context
         self.sender = GroupSender(context)
         self.receivers: dict[NodeId, GroupReceiver] = {}
-        """A receiver for each sender that has begun a stream, newest last."""
+        """Maps each sender to the receiver for its stream. The newest stream comes last."""
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Iterable[MulticastAction]:
         return self.sender.send(peers, body, now)
@@ -69,8 +69,9 @@ class GroupMulticast:
         return self._on_control_frame(source, frame, now)
 
     def _take_plain(self, source: NodeId, body: bytes) -> Iterable[MulticastAction]:
-        """Deliver an unframed message and end the sender's stream. The link has already delivered
-        all earlier segments for this server.
+        """Deliver a message that has no frame, and discard the receiver for the sender's stream.
+
+        No segment is lost, because the link has already delivered all earlier segments.
         """
         self.receivers.pop(source, None)
         return (Deliver(source, body),)

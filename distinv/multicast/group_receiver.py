@@ -17,13 +17,15 @@ from distinv.multicast.api import Deliver, MulticastAction, Unicast
 from distinv.multicast.frames import ACK, LAST, Frame, encode_frame, encode_ranges, ranges_of
 
 ACKS_PER_WINDOW = 8
-"""Number of acknowledgements per window. They are needed for messages that are larger than the
-window. For other messages the core's acknowledgements suffice, and the sender polls if they are
-late.
+"""Number of acknowledgements that a receiver sends per window.
+
+These acknowledgements matter only for messages that are larger than the window. For smaller
+messages, the sender relies on the acknowledgements of log entries, and polls if those are late.
 """
 _DOUBLINGS_MAX = 2
-"""A missing segment blocks all later segments, so the interval between requests for it is at most
-four times `link_nak_us`.
+"""Maximum number of times that the interval between requests doubles, starting from `link_nak_us`.
+
+The limit is low because a missing segment blocks all later segments.
 """
 
 
@@ -50,8 +52,8 @@ class GroupReceiver:
         self._limits = limits
         self._order = Reordering[Frame](first, _size_of, 2 * limits.link_window_bytes)
         self._request_at: int | None = None
-        """Time of the next check for gaps. It is never later than the earliest time at which a gap
-        must be requested.
+        """Time of the next check for missing segments. The check may be early, but is never
+        late.
         """
         self._ack_at: int | None = None
         self._unacknowledged = 0
@@ -99,8 +101,9 @@ class GroupReceiver:
         return actions
 
     def on_announce(self, end: int, now: int, *, asked: bool) -> None:
-        """Handle the sender's announcement that it has sent all segments below `end`, and
-        acknowledge if `asked`.
+        """Handle an announcement that all segments below `end` have been sent.
+
+        If `asked` is true, the sender wants an acknowledgement.
         """
         if self.broken:
             return
@@ -196,5 +199,5 @@ class GroupReceiver:
         """Assert the invariants; used by tests."""
         self._order.check()
         assert bool(self._order.gaps) == (self._request_at is not None), (
-            "a request must be scheduled exactly when there are gaps"
+            "a retransmission request must be scheduled if and only if segments are missing"
         )

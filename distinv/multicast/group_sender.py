@@ -1,17 +1,20 @@
-"""Sends one server's stream to the group, each message once for all receivers.
+"""Sends a server's messages to the multicast group, so that each message is sent only once.
 
-Each peer is served over its link until it has proved that it receives group datagrams:
+A peer gets its messages over its own link until it has proved that it receives multicast datagrams.
+A peer is in one of three states:
 
     stranger ── HEARD, then BEGIN ──► member, over its link ──── caught up ──────► grouped
        ▲                                  ▲                                            │
        └── its link was lost, or the core └── silent, or it is blocking the window ────┘
            no longer multicasts to it
 
-On a network without multicast, the only cost is an occasional probe, which delays nothing. A member
-receives all segments in order, whichever path each takes. A stranger receives the unframed
-messages. When a member leaves, the segments in flight are resent over the links and a new stream
-begins for the remaining members. The former member still receives the new stream's datagrams, but
-does not mistake them for its own stream.
+A stranger receives ordinary messages without frames. A member receives all segments in order,
+whichever path each segment takes. On a network without multicast, the only cost is an occasional
+probe, which delays nothing.
+
+When a member leaves, the segments in flight are resent over the links, and a new stream begins for
+the remaining members. The former member still receives the datagrams of the new stream, but ignores
+them.
 """
 
 from __future__ import annotations
@@ -40,10 +43,10 @@ from distinv.multicast.frames import (
 )
 
 GROUPED_MIN = 2
-"""A single peer is better served over its link."""
+"""Minimum number of peers for which multicast is used. For a single peer, the link is better."""
 CAUGHT_UP = 64
-"""Maximum number of segments that may still be in flight on a member's link when the member
-switches to the group.
+"""A member counts as caught up, and may switch to multicast, when at most this many segments are in
+flight on its link.
 """
 REPAIRS_MAX = 48
 """Maximum number of segments retransmitted per request. The next request covers the rest."""
@@ -52,11 +55,13 @@ PROBES = 10
 drop them all.
 """
 EXCLUSION_DOUBLINGS = 3
-"""A peer that was dropped from the group is excluded for 0.8 s. The exclusion doubles each time
-that the peer is dropped again.
+"""Sets the length of a slow peer's first exclusion from the group, which is 0.8 s. Each later
+exclusion lasts twice as long.
 """
 _DOUBLINGS_MAX = 9
-"""The probe interval and the exclusion time grow to about a minute."""
+"""Maximum number of times that the probe interval and the exclusion time double. Both reach about a
+minute.
+"""
 
 
 class _GroupSegment(msgspec.Struct):
@@ -72,11 +77,13 @@ class _GroupSegment(msgspec.Struct):
 
 @define
 class _Member:
-    """A peer that has been sent the `BEGIN` of the stream."""
+    """A peer that has been invited to the stream with a `BEGIN` frame."""
 
     acked: int = 0
-    """If the member is served through the group, all segments below this number have arrived or are
-    in flight on its link.
+    """Number of the first segment that the member may still need. Earlier segments have arrived or
+    are on their way over the link.
+
+    The value is meaningful only while the member receives segments by multicast.
     """
     progressed_at: int = 0
     hears: bool = True
@@ -111,18 +118,18 @@ class GroupSender:
         self._messages = 0
         """Number of calls of `send`."""
         self._ends: deque[tuple[int, int]] = deque()
-        """For each message in `_kept`, the number of the `send` call and the segment number at
-        which the next message starts.
+        """One pair for each message in `_kept`: the message number, and the number of the first
+        segment after the message.
         """
         self._timed = (0, 0)
-        """The message whose acknowledgement is being timed: the number of its `send` call, and the
-        time at which it was sent.
+        """The number and send time of the message that is being used to measure the acknowledgement
+        delay.
         """
         self._timed_by: dict[NodeId, None] = {}
-        """The members that have not acknowledged the measured message yet."""
+        """The members that have not yet acknowledged the message in `_timed`."""
         self._smoothed_us = 0
-        """Smoothed time until an acknowledgement arrives if nothing is lost. It includes the peer's
-        disk write.
+        """Moving average of the time that an acknowledgement takes to arrive when nothing is lost.
+        This includes the peer's disk write.
         """
         self._bytes = 0
         """Total size of all segments so far."""
@@ -132,14 +139,16 @@ class GroupSender:
         """Time since which the window has been full, or None."""
         self._next_check_at: int | None = None
         self._probes = 0
-        """Number of probes sent since a peer last confirmed that it receives group datagrams."""
+        """Number of probes sent since the last response from any peer."""
         self._probe_at = 0
         self._exclusions: dict[NodeId, tuple[int, int]] = {}
         """For each peer that was dropped from the group, how often it was dropped and when its
         current exclusion ends.
         """
         self._logged_working: bool | None = None
-        """Whether the last log message said that the group works, or None if nothing was logged."""
+        """Whether multicast was working according to the last log message. None means that nothing
+        has been logged yet.
+        """
 
     # --- sending ------------------------------------------------------------------------------
 
@@ -188,8 +197,9 @@ class GroupSender:
                 self._members[peer].progressed_at = now
 
     def _pump(self, actions: list[MulticastAction], now: int) -> None:
-        """Send as many queued segments as fit in the window of the slowest member that is served
-        through the group.
+        """Send queued segments until the window is full.
+
+        The slowest multicast receiver determines how much room the window has.
         """
         limits, kept, base = self._limits, self._kept, self._base
         while self._sent < self._next:
@@ -248,7 +258,10 @@ class GroupSender:
         self._arrange(actions, now)
 
     def _arrange(self, actions: list[MulticastAction], now: int) -> None:
-        """Decide which members are served through the group, without losing segments."""
+        """Decide which members receive segments by multicast and which over their links.
+
+        A member that switches loses no segments.
+        """
         members = self._members
         ready = [peer for peer, member in members.items() if member.ready]
         grouped = ready if len(ready) >= GROUPED_MIN else []
@@ -317,9 +330,7 @@ class GroupSender:
     def _warn_once(self, text: str, actions: list[MulticastAction]) -> None:
         if self._logged_working is not False:
             self._logged_working = False
-            actions.append(
-                LogMessage(f"{text}; sending to each server over its own link, as fanout does")
-            )
+            actions.append(LogMessage(f"{text}; sending to each server over its own link instead"))
 
     def on_response(self, source: NodeId, frame: Frame, now: int) -> list[MulticastAction]:
         """Handle an `ACK` or `HEARD` frame."""
@@ -384,8 +395,10 @@ class GroupSender:
     def _repair(
         self, source: NodeId, content: bytes, actions: list[MulticastAction], now: int
     ) -> None:
-        """Retransmit the requested segments: over the link for the first requester, and to the
-        group if a second peer requests them.
+        """Retransmit the segments that a peer has requested.
+
+        The first peer that requests a segment gets it over its link. If a second peer requests the
+        same segment, the segment is sent to the whole group.
         """
         repairs = 0
         ranges = parse_ranges_untrusted(content)
@@ -450,8 +463,10 @@ class GroupSender:
         actions += [Group(last), Group(announcement)]
 
     def _stragglers(self, now: int) -> list[NodeId]:
-        """Return the members that have made no progress for too long, or that block the window for
-        most of the others.
+        """Return the members that are too slow for the group.
+
+        A member is too slow if it has made no progress for a long time, or if it holds up most of
+        the other members.
         """
         # A shorter silence may be mere packet loss or a busy machine.
         timeout_us = self._timing.suspect_floor_us
@@ -475,8 +490,8 @@ class GroupSender:
     def _serve_over_links(
         self, slow: Sequence[NodeId], actions: list[MulticastAction], now: int
     ) -> None:
-        """Drop slow members from the group temporarily. Each exclusion of a member is longer than
-        the last.
+        """Exclude slow members from the multicast group for a while. The exclusion gets longer each
+        time.
         """
         for peer in slow:
             member = self._members[peer]
@@ -497,10 +512,10 @@ class GroupSender:
         assert self._base == min(acked, default=self._next), (
             "the buffer must start at the lowest unacknowledged segment"
         )
-        assert len(self._grouped) != 1, "a single member must be served over its link"
+        assert len(self._grouped) != 1, "the group must not be used for only one member"
         assert {*self._grouped, *self._direct} == {*self._members} <= {*self._audience}
         assert (self._next_check_at is None) == (self._base == self._next), (
-            "a timer must run exactly when segments are unacknowledged"
+            "the timer must run if and only if some segments are unacknowledged"
         )
 
 

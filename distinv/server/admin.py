@@ -68,10 +68,11 @@ class AdminRequests:
     def on_request(
         self, client: NodeId, request: AdminRequest, view: LeadershipView, term: int | None = None
     ) -> events.VoteChange | events.TransferLeadership | Revocation | KeyDrop | None:
-        """Handle a request, and return the resulting core event or log command, if any.
+        """Handle an admin request, and return the resulting core event or log command, if any.
 
-        `term` is the current term of a shared log. A revocation ends that term even if it changes
-        nothing, so that no earlier request can take effect later through another server.
+        `term` is the current term of a shared log. Every revocation ends that term, even a
+        revocation that changes nothing. This prevents an earlier request from taking effect later
+        through another server.
         """
         if self.denies(client, request, view):
             return None
@@ -132,7 +133,12 @@ class AdminRequests:
         elif fingerprint in machine.dropped_keys:
             self.outbox.append((client, Answer(request.number, b"")))
         elif len(fingerprint) != FINGERPRINT_BYTES or self._key_print() in (b"", fingerprint):
-            self._deny(client, request, "invalid key, or the server still encrypts with it", view)
+            self._deny(
+                client,
+                request,
+                "cannot drop this key: it is invalid, or the server still encrypts with it",
+                view,
+            )
         elif max(view.protocol, machine.cluster_settings.protocol) < KEY_DROPS_SINCE:
             rejection = view.explain_protocol("dropping a key", KEY_DROPS_SINCE)
             self._deny(client, request, rejection or "not_yet", view)
@@ -160,8 +166,9 @@ class AdminRequests:
             rejection = view.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
         elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
             rejection = (
-                f"{len(revoked)} names are already revoked, which is the limit; change the "
-                "cluster key to invalidate all credentials, then allow the old names again"
+                f"cannot revoke more names: {len(revoked)} names are already revoked, which is "
+                "the limit. Change the cluster key to invalidate all credentials, then remove "
+                "the old revocations"
             )
         if rejection:
             self._deny(client, request, rejection, view)
@@ -215,13 +222,15 @@ class AdminRequests:
                 self.pending_revocations.append((client, request, seen))
 
     def on_leadership(self, view: LeadershipView) -> None:
-        """Tell waiting clients to retry with the new leader, whose log decides the outcome."""
+        """Tell the waiting clients to retry with the new leader. Only the new leader knows whether
+        their requests took effect.
+        """
         self.on_not_appended(
             [request.name for _, request, _ in self.pending_revocations], view, "not_yet"
         )
 
     def request_retry(self, client: NodeId, request: AdminRequest, view: LeadershipView) -> None:
-        """Tell the client to retry, without ruling out that the request has taken effect."""
+        """Tell the client to retry. The request may or may not have taken effect."""
         self._deny(client, request, "not_yet", view)
 
     # --- replies ------------------------------------------------------------------------------

@@ -26,7 +26,7 @@ from distinv.wire.shared_limits import encode_limits
 
 
 class Announcer:
-    """Announces one engine's state."""
+    """Sends this server's beacons, server list and status."""
 
     def __init__(
         self,
@@ -86,10 +86,10 @@ class Announcer:
         self.server_list.refresh(now)
 
     def reply_to_discover(self, incoming: Incoming, cluster_name: str, now: int) -> None:
-        """Answer a discovery request for our cluster name.
+        """Answer a client that is looking for a cluster with our name.
 
-        Clients of another cluster with this name are answered too, because ours may have replaced
-        it.
+        The server answers even if the client expects a different cluster id, because our cluster
+        may have replaced that cluster.
         """
         if cluster_name != self._settings.cluster_name:
             return
@@ -148,7 +148,9 @@ class Announcer:
         return True
 
     def _notify_foreign_server(self, incoming: Incoming, now: int) -> None:
-        """Send a beacon to a server with a different history, which may not notice us otherwise."""
+        """Send a beacon to a server whose history differs from ours, so that it notices the
+        conflict too.
+        """
         if self._foreign_beacons.allows(incoming.peer, now):
             body = encode(self._beacon(now, forked=incoming.peer))
             self._endpoint.send_to(incoming.address, body, now, incoming.seal)
@@ -177,9 +179,7 @@ class Announcer:
 
     @property
     def remembered(self) -> tuple[int, int]:
-        """The number of remembered servers, and the number of remembered clusters other than this
-        one.
-        """
+        """The number of servers and the number of other clusters that the announcer remembers."""
         return self.server_list.remembered, len(self._alarms)
 
     # --- the status ---------------------------------------------------------------------------
@@ -187,8 +187,9 @@ class Announcer:
     def status(
         self, machine: Machine, number: int, digest: StoreDigest | None
     ) -> messages.StatusReply:
-        """Return the status shown by `distinv status`. If `digest` is given, the status reports the
-        seq at which it was computed.
+        """Return the status that `distinv status` shows.
+
+        If `digest` is given, the reported seq is the seq of the digest.
         """
         node, settings = self._node, self._settings
         return messages.StatusReply(

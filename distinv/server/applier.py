@@ -47,11 +47,15 @@ class Applier:
         self.waiting = False
         """Whether committed entries are waiting to be applied."""
         self.defer_until = 0
-        """The time one heartbeat interval after the store last caught up, or 0 while there is a
-        backlog.
+        """Time until which applying entries may be postponed.
+
+        This is one heartbeat interval after the store last caught up. The value is 0 while there is
+        a backlog.
         """
         self.has_readers_until = 0
-        """Time until which further queries are expected, because a client recently sent one."""
+        """Time until which the server expects more queries. Each query from a client extends this
+        time.
+        """
 
     def on_committed(self, effect: events.Committed, now: int) -> None:
         self.commit = max(self.commit, effect.index)

@@ -17,9 +17,10 @@ from distinv.server.peers import Peers
 
 @frozen
 class Backend:
-    """The components for one kind of log.
+    """The server components that depend on the kind of log (built-in or shared).
 
-    The defaults assume a leader: while it is serving, no other server has applied more entries.
+    The default components are for a cluster with a leader. They assume that no server has applied
+    more entries than the serving leader.
     """
 
     make_node: Callable[[Startup], Sequencer]

@@ -24,7 +24,9 @@ class BackgroundJob:
     fail: Callable[[], None]
     """Called if `run` raises. No reply is sent, so clients that are still waiting retry."""
     fatal: bool = False
-    """Whether a failure stops the server, because its store can no longer be trusted."""
+    """Whether the server must stop if this job fails. Such a failure means that the store cannot be
+    trusted.
+    """
 
 
 class BackgroundJobs:

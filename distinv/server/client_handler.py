@@ -1,8 +1,8 @@
 """The client handler, which accepts commands from clients and replies with their results.
 
-The handler's state is volatile. Everything that must survive a crash (sessions and results) is in
-the replicated state. The handler tracks only the waiting clients and the last number of each
-session in the log, so that a session's commands are appended once and in order.
+The handler keeps its state only in memory. Sessions and results must survive a crash, so they are
+part of the replicated state. The handler tracks the waiting clients and each session's last command
+number. It uses that number to append a session's commands once and in order.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class _Waiter:
     client: NodeId
     copy: int
     request: Request | None = None
-    """The attempt that was appended to the log. `taken_us` is its arrival time."""
+    """The request that was appended to the log. It arrived at time `taken_us`."""
     taken_us: int = 0
 
 
@@ -86,7 +86,9 @@ class ClientHandler:
         self._opening: dict[int, _Waiter] = {}
         self._closing: dict[int, NodeId] = {}
         self.in_log: dict[int, int] = {}
-        """The last number that this leader has submitted for each session, while serving."""
+        """Maps each session to the number of the last command that this leader has submitted for
+        it.
+        """
         self._last_owner = 0, ""
         """Cache of the last (session, owner) pair checked. A session never changes its owner."""
         self._forwarder = Forwarder(limits)
@@ -326,7 +328,9 @@ class ClientHandler:
             self.submitted.append(SessionCommand(session, number, message.lowest, message.command))
 
     def _may_be_opened_later(self, session: int) -> bool:
-        """Return whether an entry that has not been applied yet could open this unknown session."""
+        """Return whether an unknown session might still be opened by an entry that is not applied
+        yet.
+        """
         return False  # A serving leader has applied everything that a client can know of.
 
     def _deny(self, client: NodeId, message: Request, claims: Claims, reason: str) -> None:
@@ -376,11 +380,11 @@ class ClientHandler:
                 self._closing.pop(command.session, None)
 
     def on_leadership(self, serving: bool) -> None:
-        """Handle a leader change: commands submitted earlier no longer count as logged.
+        """Handle a leader change. Commands that were submitted earlier may no longer be in the log.
 
-        Waiters are kept, because an entry that survives the change still produces their reply. Once
-        this server is serving, all surviving entries have been applied. The remaining attempts can
-        then never commit, so they are rejected.
+        Waiting clients keep waiting, because the new leader may still commit their commands. Once
+        this server is serving, it has applied all surviving entries. Any command that is still
+        waiting can then never commit, so it is rejected.
         """
         self.in_log.clear()
         self.permissions.revoking.clear()
@@ -429,7 +433,10 @@ class ClientHandler:
                 self._reject(waiter.client, key, waiter.copy, reason)
 
     def on_installed(self, machine: Machine) -> None:
-        """Switch to an installed snapshot, and reply to the clients whose results it contains."""
+        """Switch to the state from a newly installed snapshot.
+
+        If the snapshot contains the result that a client is waiting for, reply to that client.
+        """
         self._machine = self.permissions.machine = machine
         for key, waiter in list(self._waiting.items()):
             result = machine.result(*key)

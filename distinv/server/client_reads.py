@@ -37,7 +37,9 @@ class _Read:
     index: int = -1
     """Log index at which the read can be served, or -1 until the core provides it."""
     callback: Callable[[], None] | None = None
-    """For a barrier, the callback to run instead of answering the query."""
+    """If set, this read is only a barrier, and the server runs the callback instead of answering a
+    query.
+    """
 
 
 class ClientReads:

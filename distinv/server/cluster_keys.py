@@ -1,11 +1,11 @@
-"""The server side of rotating the cluster key without downtime.
+"""The server's part in rotating the cluster key without downtime.
 
 The client checks whether a step would lock out a client or server (`distinv.client.key_change`).
-The server rejects a step only if it could not keep running afterwards.
+The server rejects a step only if the step would make the server itself unable to run.
 
-Dropping a key is also recorded in the log. Invariant: a server that has applied the drop accepts
-nothing encrypted with that key. A server applies the whole log before it serves, so even a server
-that was down during the rotation accepts no command under the old key.
+The log records each dropped key. Once a server has applied that record, it accepts nothing that is
+encrypted with the key. A server applies the whole log before it serves clients, so this also holds
+for a server that was down during the rotation.
 """
 
 from __future__ import annotations
@@ -63,7 +63,9 @@ class ClusterKeys:
             self._endpoint.change_seals(keyring.seals)
 
     def enforce(self, dropped: tuple[bytes, ...]) -> None:
-        """Remove the keys that the log has dropped. Raises ConfigError if no key would remain."""
+        """Remove the `dropped` keys from the keyring. Raise `ConfigError` if no key would
+        remain.
+        """
         self.dropped = dropped
         held = [] if self.keyring is None else [seal.key_print for seal in self.keyring.seals]
         kept = [each for each in held if each not in dropped]

@@ -28,8 +28,8 @@ class SettingsProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
         self._limits = encode_limits(limits)
-        """This server's values of the limits that all servers must share. `OtherLimits` excludes
-        peers whose values differ.
+        """The encoded limits of this server. All servers must have the same limits, and
+        `OtherLimits` excludes any peer that does not.
         """
         self.forget()
 
@@ -38,16 +38,18 @@ class SettingsProposer:
         self._proposed = NO_BALLOT, ClusterSettings(0)
         """The settings that this server last proposed, and the ballot in which it did so."""
         self.settled_in = NO_BALLOT
-        """Ballot in which nothing is left to propose, so that `prepend_settings` can be skipped."""
+        """The ballot in which the settings were found to be up to date. During this ballot,
+        `prepend_settings` can be skipped.
+        """
 
     def prepend_settings(
         self, commands: list[LogCommand], machine: Machine, *, needed: bool = False
     ) -> list[LogCommand]:
-        """Return `commands`, preceded by new cluster settings if these must change first.
+        """Return `commands`, with new cluster settings in front if the settings must change first.
 
-        `needed` means that an operation is waiting for a newer protocol. Only then may the leader
-        rely on the last known protocol of an unreachable member, which may have been downgraded
-        since.
+        `needed` is true if an operation is waiting for a newer protocol. Only in that case does the
+        leader trust the last known protocol of an unreachable member, because the member may have
+        been downgraded.
         """
         node, present = self._node, machine.cluster_settings
         may_change = present.protocol < CLUSTER_SETTINGS_SINCE or node.may_change_settings

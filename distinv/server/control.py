@@ -56,7 +56,7 @@ class Control:
         self.keys.enforce(client_handler.permissions.machine.dropped_keys)
         self.commits = CommitChecks(context, client_handler)
         self.disk: DiskSpace | None = None
-        """Kept up to date by the driver."""
+        """Disk space of this server. The driver updates this value."""
 
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
         machine = self._permissions.machine  # A snapshot may have replaced the original machine.
@@ -77,9 +77,10 @@ class Control:
                 self._on_key_request(client, message, now)
 
     def _on_key_request(self, client: NodeId, message: KeyRequest, now: int) -> None:
-        """Handle a key request.
+        """Handle a request to change the cluster keys.
 
-        A key is added only after a barrier, because the client's own key may have been dropped.
+        Before adding a key, the server catches up with the log. The log may show that the client's
+        own key has been dropped.
         """
         node, keys, dropped = self._node, self.keys, self.keys.dropped
 
@@ -105,7 +106,9 @@ class Control:
             self._on_cluster_request(client, message, now)
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
-        """Decide immediately, because a serving leader has applied every earlier request."""
+        """Handle an admin request immediately. A serving leader need not wait, because it has
+        applied every earlier request.
+        """
         self._decide_admin_request(client, message, now)
 
     def _decide_admin_request(

@@ -1,12 +1,11 @@
-"""Handling of other clusters with the same name, and of dissolved clusters.
+"""Handles dissolved clusters, and other clusters that have our name.
 
 Before a leader dissolves its cluster (`core/dissolution.py`), it must know that the other cluster
-is alive. Beacons do not prove that: messages from another cluster have no replay protection. So
-after seeing the other cluster for a while, the leader probes it and trusts only a reply to that
-probe.
+is alive. Beacons do not prove this, because messages from another cluster can be replayed. After
+seeing the other cluster for a while, the leader therefore sends a probe and trusts only the reply.
 
-A server of a dissolved cluster starts over uninitialized, but remembers the cluster so that it can
-notify stragglers, which could not find out on their own because their peers are gone. A straggler
+After a dissolution, each server starts over uninitialized, but remembers its old cluster. It can
+then notify servers that missed the dissolution and have no peers left to tell them. Such a server
 accepts the notification if it has no leader and no client data.
 """
 
@@ -34,16 +33,18 @@ class Dissolved:
 
     cluster_id: int
     successor: int
-    """Id of the cluster that replaces it, or 0 if unknown."""
+    """Id of the cluster that replaces the dissolved cluster, or 0 if unknown."""
 
 
 @frozen
 class Outdated:
-    """A server id that must never vote again because its disk was rolled back (`core/votes.py`)."""
+    """A server whose disk was rolled back. The server must never vote again under this id
+    (`core/votes.py`).
+    """
 
     node: NodeId
     successor: int = 0
-    """Id of the server's own cluster, which it rejoins, or 0 if unknown."""
+    """Id of the cluster that the server will rejoin, or 0 if unknown."""
 
 
 ResetReason: TypeAlias = Dissolved | Outdated
@@ -78,13 +79,15 @@ class Dissolving:
         self._log = context.log
         self._others: dict[int, _OtherCluster] = {}
         self.reported: Dissolved | None = None
-        """A report from another server that this server's cluster has been dissolved."""
+        """Set when another server reports that our cluster has been dissolved."""
         self._contradictions = Throttle(timing.alarm_us, 1)
 
     # --- other clusters -----------------------------------------------------------------------
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
-        """Handle a beacon with our cluster name. Return True if its cluster has been dissolved."""
+        """Handle a beacon that carries our cluster name. Return True if the sender's cluster has
+        been dissolved.
+        """
         gone = self._gone.get(beacon.cluster_id)
         if gone is not None:
             self._send_dissolved(gone, incoming, now)
@@ -182,8 +185,9 @@ class Dissolving:
         if not self._contradictions.allows(found.cluster_id, now):
             return
         self._log(
-            f"cluster {found.cluster_id:016x} is reported as dissolved, but this server holds "
-            "client data, and only an unused cluster can dissolve. No action was taken; check "
-            "the servers with `distinv status`, and keep their data directories",
+            f"another server reports that cluster {found.cluster_id:016x} has dissolved, but "
+            "this server holds client data. Only an unused cluster can dissolve, so the report "
+            "was ignored. Check the servers with `distinv status`, and keep their data "
+            "directories",
             "error",
         )

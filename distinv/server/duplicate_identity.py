@@ -36,13 +36,13 @@ NONCE_BITS = 63
 
 @define
 class _AddressState:
-    """Rate limits for an address at which our id was seen with a different boot number."""
+    """Rate limits for one address where another process seems to be using our server id."""
 
     probe_at: int
     """Earliest time of the next probe, however often the duplicate is seen."""
     answered_until: int
-    """No counter-probe is sent before this time, so that two processes do not probe each other
-    forever.
+    """Earliest time at which this process may answer a probe with a probe of its own. The delay
+    keeps two processes from probing each other forever.
     """
     alarm_at: int
 
@@ -70,7 +70,9 @@ class DuplicateIdentity:
         self.displaced: IdentityInUse | None = None
         """The error that stops this process, if another process has a prior claim to its id."""
         self.alarms = 0
-        """Number of errors logged about duplicates that had to stop."""
+        """Number of times that this process has logged an error about a newer process with the same
+        id.
+        """
         self._node = node
         self._boot = boot
         self._since = since
@@ -98,10 +100,10 @@ class DuplicateIdentity:
         return IdentityProbe(self._node, nonce, self._boot)
 
     def on_own_id_seen(self, address: Address, now: int) -> IdentityProbe | None:
-        """Return a probe after our id was seen in a message from another process or in a replayed
-        message.
+        """Return a probe for an address that seems to be using our server id, or None if it is too
+        soon to probe again.
 
-        Return None if the rate limit does not allow a probe yet.
+        The probe shows whether there really is another process, or only a replayed message.
         """
         state = self._state_of(address, now)
         if now < state.probe_at:
@@ -146,16 +148,16 @@ class DuplicateIdentity:
             self.alarms += 1
             self._log(
                 f"another process at {address[0]}:{address[1]} has this server's identity "
-                f"({self._node:016x}); it started later and will stop, and this process keeps "
-                f"running. {_ADVICE}",
+                f"({self._node:016x}). The other process started later and will stop. This "
+                f"process keeps running. {_ADVICE}",
                 "error",
             )
 
     def _started_first(self, other: IdentityConflict, asked_us: int, now_us: int) -> bool:
-        """Return whether the other process started first.
+        """Return whether the other process started before this process.
 
-        The other process read its uptime at some point while our own uptime was between `asked_us`
-        and `now_us`.
+        `asked_us` is our uptime when we sent the probe, and `now_us` is our uptime now. The other
+        process measured its own uptime between those two moments.
         """
         if other.up_us > now_us:
             return True

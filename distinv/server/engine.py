@@ -110,7 +110,9 @@ class Engine:
         self.installing_snapshot = False
         """Whether the driver is installing a snapshot, during which no background job may start."""
         self._view_is_current = False
-        """Whether `client_handler.view` is current (the node has had no event since it was set)."""
+        """Whether `client_handler.view` is up to date. Any event on the node makes the view
+        stale.
+        """
         self._had_effects = False
         """Whether the node has produced effects since the last turn ended."""
         self._lines: list[events.LogMessage] = []
@@ -416,7 +418,7 @@ class Engine:
 
     @property
     def consensus(self) -> Node:
-        """`node` as a `Node`, for callers that know that this server has no shared log."""
+        """The consensus node. Use this property only if the server does not use a shared log."""
         return cast("Node", self.node)
 
     @property
@@ -444,12 +446,15 @@ class Engine:
 
     @property
     def remembered(self) -> tuple[Dissolved, ...]:
-        """The dissolved clusters that this server notifies stragglers about, oldest first."""
+        """The dissolved clusters that this server remembers, oldest first. It notifies any server
+        that missed one of these dissolutions.
+        """
         return self.peers.dissolving.remembered
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
-        """Return the status shown by `distinv status`. If `digest` is given, the status reports the
-        seq at which it was computed.
+        """Return the status that `distinv status` shows.
+
+        If `digest` is given, the reported seq is the seq of the digest.
         """
         return self.control.status(number, digest)
 

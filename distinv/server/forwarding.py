@@ -1,13 +1,13 @@
-"""Forwarding of commands by a follower, for clients that cannot reach the leader.
+"""Lets a follower forward commands for clients that cannot reach the leader.
 
-The client requests forwarding by setting `pass_on`. The follower sends that attempt to its leader
-once, over its own link, and replies when it applies the command from the log. An attempt can be
-lost in transit, in which case the client retries. The session's sequence numbers ensure that only
-one attempt takes effect, whichever route it took.
+The client requests forwarding by setting `pass_on`. The follower sends the command to its leader
+once, and replies to the client when it applies the command from the log. If the command is lost in
+transit, the client retries. The session's sequence numbers ensure that the command takes effect
+only once.
 
-The follower replies `RequestNotAppended` only if the leader rejected that exact attempt, or if the
-log shows that the session has expired. It cannot decide this alone, because the attempt may still
-be in flight to a leader that will accept it.
+The follower replies `RequestNotAppended` in only two cases: the leader rejected that exact attempt,
+or the log shows that the session has expired. The follower cannot reject a command on its own,
+because the command may still reach a leader that accepts it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,11 @@ Forwardable: TypeAlias = OpenSession | Request | EndSession
 Answer: TypeAlias = SessionOpened | Reply | RequestNotAppended | SessionEnded
 
 Key: TypeAlias = tuple[int, int]
-"""(session, number) for a command, (0, nonce) to open a session, or (session, 0) to close one."""
+"""Identifies a forwarded request.
+
+A command uses (session, number). Opening a session uses (0, nonce), and closing a session uses
+(session, 0).
+"""
 
 
 @frozen
@@ -51,14 +55,16 @@ class Forwarder:
     def __init__(self, limits: Limits) -> None:
         self._count_max = limits.pending_commands
         self._bytes_max = limits.client_window_bytes
-        """The limit is only one client's window, because the link to the leader carries other
-        traffic too.
+        """Maximum total size of the forwarded commands in flight. It is kept as small as one
+        client's window, because the link to the leader also carries other traffic.
         """
         self._bytes = 0
         self.waiting: dict[Key, _Forwarded] = {}
 
     def pass_on(self, client: NodeId, message: Forwardable) -> Forwardable | None:
-        """Return the message to send to the leader, or None if too much is in flight."""
+        """Return the message to forward to the leader, or None if too many commands or bytes are
+        already in flight.
+        """
         key, copy, size = _identify(message)
         self._drop(key)
         if len(self.waiting) >= self._count_max or self._bytes + size > self._bytes_max:
@@ -86,7 +92,9 @@ class Forwarder:
         return waiter.client, RequestNotAppended(*key, waiter.copy, "session_expired", "", 0, None)
 
     def on_rejected(self, message: RequestNotAppended) -> NodeId | None:
-        """Return the client, if any, that must be told that the leader rejected this attempt."""
+        """Handle the leader's rejection of a forwarded command. Return the client to notify, or
+        None.
+        """
         key = (message.session, message.number)
         waiter = self.waiting.get(key)
         if waiter is None:

@@ -1,9 +1,9 @@
-"""Compare this server's history with that of a client or of another server.
+"""Compares this server's history with the history that a client or another server has seen.
 
-Every response to a client carries a mark (`distinv.wire.mark`). Before the client switches to
-another server, it asks whether that server's history contains its latest mark. Relays also put
-their marks into beacons, which lets them detect that the database or stream holding their log has
-been copied.
+Every response to a client carries a mark, which identifies a point in the history
+(`distinv.wire.mark`). Before a client switches servers, it asks whether the new server's history
+contains that point. Servers on a shared log also put marks into their beacons. They can then detect
+that the database or stream behind the log has been copied.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class _Fork(NamedTuple):
     server: ServerInfo
     seen_at: int
     commit: int
-    """This server's commit index at `seen_at`."""
+    """The local commit index at the time when the diverged server was seen."""
 
 
 class Histories:
@@ -60,7 +60,9 @@ class Histories:
         return self._client_handler.permissions.machine  # A snapshot may replace the machine.
 
     def mark(self) -> bytes:
-        """Return the encoded mark of everything applied so far, or b"" before the first entry."""
+        """Return an encoded `Mark` that identifies the history applied so far, or b"" if no entry
+        has been applied.
+        """
         machine = self._machine
         index, _, entry_hash = machine.position
         if index != self._mark[0]:
@@ -69,9 +71,9 @@ class Histories:
         return self._mark[1]
 
     def marked(self, messages: list[tuple[NodeId, Any]]) -> list[tuple[NodeId, Any]]:
-        """Add the mark to each client's first response in a turn.
+        """Add the current history position (a `Mark`) to the first response for each client.
 
-        The first is enough, because links deliver in order.
+        Later responses in the same turn need no mark, because a link delivers messages in order.
         """
         done: set[NodeId] = set()
         for at, (client, message) in enumerate(messages):
@@ -81,7 +83,10 @@ class Histories:
         return messages
 
     def _holds(self, mark: Mark) -> bool | None:
-        """Return whether this history contains the mark, or None if this server may be lagging."""
+        """Return whether the position in `mark` is part of this server's history.
+
+        Return None if this server may be too far behind to know.
+        """
         node = self._node
         if mark.log_index < node.log.base.index:
             return self._machine.ledger_checksum(mark.seq, mark.number) == mark.checksum
@@ -91,9 +96,10 @@ class Histories:
         return False if mark.log_index <= node.commit else None
 
     def _holds_session(self, query: HistoryQuery) -> bool | None:
-        """Return whether this history contains the session, or None if this server may be lagging.
+        """Return whether the client's session is part of this server's history.
 
-        The mark alone is not enough, because rejected and cancelled commands have no ledger row.
+        Return None if this server may be too far behind to know. Comparing ledger positions is not
+        enough, because rejected and canceled commands leave no row in the ledger.
         """
         machine = self._machine
         last = machine.last_number(query.session)
@@ -109,8 +115,10 @@ class Histories:
         client: NodeId | None,
         callback: Callable[[bool], None],
     ) -> None:
-        """Call `callback` with the result of `holds`, after a read barrier if necessary. If the
-        barrier fails, notify `client`.
+        """Call `holds` and pass its result to `callback`.
+
+        If `holds` cannot answer yet, catch up with the log and call it again. If catching up fails,
+        notify `client`.
         """
         held = holds()
         if held is None:
@@ -138,7 +146,10 @@ class Histories:
     def on_beacon(
         self, incoming: Incoming, beacon: Beacon, now: int, on_fork: Callable[[Incoming, int], None]
     ) -> None:
-        """Check a relay of this cluster, and call `on_fork`, now or later, if it has diverged."""
+        """Check whether the sender of a beacon has the same history as this server.
+
+        If the histories differ, call `on_fork`, possibly in a later turn.
+        """
 
         def conclude(held: bool) -> None:
             fork = self.forked.get(incoming.peer)
@@ -164,9 +175,9 @@ class Histories:
             host, port = incoming.address
             self._log(
                 f"another cluster is also named {self._cluster_name!r}: server {name} at "
-                f"{host}:{port} has this cluster's id but a different history, so one of the two "
-                "uses a copy of the shared log. The histories will not be merged; stop the "
-                "servers that use the copy",
+                f"{host}:{port} has this cluster's id but a different history. Either that "
+                "server or this server uses a copy of the shared log. The histories will not be "
+                "merged, so stop the servers that use the copy",
                 "error",
             )
 

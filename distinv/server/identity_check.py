@@ -49,7 +49,9 @@ class IdentityCheck:
         """
         self._endpoint = make_endpoint()
         self._receiver = make_endpoint()
-        """Receive-only endpoint. It is never flushed, because it would answer handshakes."""
+        """Endpoint that only receives. It is never flushed, because flushing would send replies to
+        handshakes.
+        """
         self._duplicates = DuplicateIdentity(
             node=node,
             boot=boot,

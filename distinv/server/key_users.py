@@ -23,7 +23,9 @@ class KeyUsers:
         endpoint: Endpoint,
         server_name: Callable[[NodeId], str | None],
     ) -> None:
-        """`server_name` returns the name of a known peer server, or None."""
+        """The `server_name` callback returns the name of a peer, or None if the peer is not a known
+        server.
+        """
         self._client_handler = client_handler
         self._endpoint = endpoint
         self._server_name = server_name
@@ -56,7 +58,9 @@ class KeyUsers:
             del seen[next(iter(seen))]
 
     def report(self, now: int, revoked: Container[str]) -> tuple[KeyInUse, ...]:
-        """Return the key users for the status, omitting `revoked` names, which need no key."""
+        """Return the users of each key, for the status report. Names in `revoked` are left out,
+        because they need no key.
+        """
         self.update(now)
         found: dict[bytes, list[KeyUser]] = {key: [] for key in self._endpoint.key_prints}
         for (name, host, server, key), seen_at in reversed(self._seen.items()):

@@ -15,7 +15,9 @@ from distinv.server.admin import RETRY_REASONS, UNKNOWN
 from distinv.wire.messages import AdminRequest
 
 LEAVE_REQUEST_ID = -1
-"""Request id of the leader's own leave request; client ids start at 1."""
+"""Request id that the leader uses when it asks to leave. It cannot clash with a client's request
+ids, which start at 1.
+"""
 
 
 class Leaving:
@@ -26,11 +28,11 @@ class Leaving:
         self._timing = timing
         self.next_check_at: int | None = None
         self._asked_leader: NodeId | None = None
-        """The leader that is handling the request. It is asked again at `_retry_at`."""
+        """The leader that received the request to leave. The request is repeated at `_retry_at`."""
         self._retry_at = 0
         self.asked = False
-        """Whether a request was ever sent. If so, the server may lose its vote even if it
-        cancels.
+        """Whether this server has ever sent a request to leave. If so, it may lose its vote even
+        after canceling the request.
         """
         self.done = False
         """Whether this server has left the cluster and may stop."""

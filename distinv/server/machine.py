@@ -26,9 +26,9 @@ class CommandResult(Protocol):
     def result(self) -> bytes: ...
     @property
     def kind(self) -> str:
-        """One of opened, result, expired, gap, closed or dropped.
+        """The kind of result: "opened", "result", "expired", "gap", "closed" or "dropped".
 
-        "dropped" marks a duplicate whose result has been discarded.
+        "dropped" means that the command is a duplicate and its original result has been discarded.
         """
         ...
 
@@ -58,7 +58,9 @@ class Machine(Protocol):
 
     @property
     def cluster_settings(self) -> ClusterSettings:
-        """The cluster settings in effect: the last ones applied, initially those of protocol 1."""
+        """The most recently applied cluster settings. Until any are applied, the settings of
+        protocol 1 are in effect.
+        """
         ...
 
     def apply(self, entry: Entry, *, build_results: bool = True) -> Sequence[CommandResult]:
@@ -95,7 +97,10 @@ class Machine(Protocol):
         ...
 
     def ledger_end(self) -> tuple[int, int, int]:
-        """Return the last seq, the number of expiries after it, and the last row's checksum."""
+        """Return the position and checksum of the last ledger row.
+
+        The position consists of the last seq and the number of expiries after that seq.
+        """
         ...
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:

@@ -23,8 +23,8 @@ class Maintenance:
         make_copy: Callable[[], Callable[[], SnapshotSource]],
         snapshot_sink: SnapshotSink,
     ) -> None:
-        """`make_copy` is called on the loop and returns a function that copies the store in a
-        thread.
+        """The server calls `make_copy` on the event loop. It returns a function that copies the
+        store, and that function runs in a worker thread.
         """
         timing, limits = context.timing, context.limits
         self._node = context.node

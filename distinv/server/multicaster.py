@@ -1,13 +1,13 @@
 """Adapter between the engine and a multicast plugin. A faulty plugin can only cause delays.
 
-If the plugin raises or returns an invalid action, it is unknown which of its messages have arrived.
-The plugin is then disabled and this server's links are reset. The reset tells both sides that
-in-flight messages are lost, so the core determines each server's position again. From then on,
-messages go to each peer separately over the links, which are FIFO and gap-free.
+If the plugin raises an exception or returns an invalid action, some of its messages may be lost.
+The adapter then disables the plugin and resets this server's links. The reset makes the core
+determine each server's log position again. From then on, each peer gets its messages over its own
+link, in order and without gaps.
 
-This server still understands plain multicast messages from others, which "fanout" always sends and
-"group" sends to peers that cannot receive from the group. If the leader uses any other strategy, it
-repeatedly finds that this server is lagging and sends it the missing entries.
+Without the plugin, this server still understands plain multicast messages. The "fanout" strategy
+always sends those, and "group" sends them to peers that cannot receive from the group. With any
+other strategy, the leader keeps finding that this server lags, and sends it the missing entries.
 """
 
 from __future__ import annotations
@@ -61,10 +61,10 @@ class Multicaster:
         log: Callable[[events.LogMessage], None],
     ) -> None:
         self.strategy: Multicast | None = None if isinstance(strategy, OnlyLinks) else strategy
-        """The strategy, or None to send over the links.
+        """The multicast strategy, or None if messages are sent directly over the links.
 
-        None replaces "fanout", which would do the same, and is the fallback after a strategy
-        fails.
+        The value is None for "fanout", which needs no strategy object, and after a strategy has
+        failed.
         """
         self.uses_group = group is not None and getattr(strategy, "uses_group", True)
         """Whether the strategy sends to a group that receivers must join."""
@@ -82,15 +82,15 @@ class Multicaster:
         self._called_at = -1
         """Time of the last `on_deadline` call to the strategy."""
         self.failed_in_turn = False
-        """Whether the strategy failed in this turn. The current datagram may still contain messages
-        meant for it.
+        """Whether the strategy failed in this turn. If so, the current datagram may still contain
+        messages for the failed strategy.
         """
 
     # --- calls from the engine -----------------------------------------------------------------
 
     def send(self, peers: Sequence[NodeId], message: Append, now: int) -> None:
         body, strategy = encode(message), self.strategy
-        assert strategy is not None, "without a strategy, messages are sent over the links"
+        assert strategy is not None, "send() requires a multicast strategy"
         if self._ack_strategy is not None:
             self._stability.on_sent(message)
         self._call_strategy(lambda: strategy.on_send(peers, body, now), now)
@@ -218,18 +218,24 @@ class Multicaster:
 
 
 _TRACKED_MAX = 1_024
-"""Number of recent messages to track. Acknowledging one of them implies all earlier ones."""
+"""Number of recent messages to track. Older messages need no tracking, because an acknowledgement
+covers all earlier messages.
+"""
 
 
 class Stability:
-    """Maps one server's log acknowledgements to message counts, across leaderships."""
+    """Converts the log index that a follower acknowledges into the number of multicast messages
+    that it has received.
+
+    The count continues across leader changes.
+    """
 
     def __init__(self) -> None:
         self._ballot: Ballot | None = None
         self._count = 0
         self._last_entries: deque[tuple[int, int]] = deque(maxlen=_TRACKED_MAX)
-        """For each message, the index of its last entry and the number of messages sent up to that
-        point. Both values are ascending.
+        """One pair for each message: the index of its last entry, and the total number of messages
+        sent so far. Both values increase along the queue.
         """
 
     def on_sent(self, message: Append) -> None:

@@ -48,7 +48,9 @@ class Peers:
         remembered: Sequence[Dissolved],
         now: int,
     ) -> None:
-        """`targets` returns the beacon addresses. For `remembered`, see `Dissolving`."""
+        """The `targets` callback returns the addresses to send beacons to. `remembered` lists the
+        dissolved clusters that this server belonged to.
+        """
         timing, limits = context.timing, context.limits
         self._node = context.node
         self._endpoint = context.endpoint
@@ -100,7 +102,10 @@ class Peers:
             self.announcer.on_notice(event, now)
 
     def _beacon_mark(self) -> bytes:
-        """Return no mark, because servers with a leader compare their logs entry by entry."""
+        """Return the history position to put into beacons.
+
+        It is empty here, because servers with a leader compare their logs entry by entry.
+        """
         return b""
 
     def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:

@@ -46,17 +46,19 @@ class Permissions:
         self._log_time_us = log_time_us
         self._protocol_of = protocol_of
         self.holders: dict[NodeId, Claims] = {}
-        """Claims of the connected clients that use a credential. No other client can use their
-        ids.
+        """Maps each connected client that uses a credential to its claims. No other client can use
+        the same client id.
         """
         self.revoking: dict[str, None] = {}
-        """Names whose revocation this leader has submitted. Any later command would come after the
-        revocation in the log.
+        """Names that this leader is in the process of revoking. New commands under these names
+        would reach the log after the revocation.
         """
 
     @property
     def needed(self) -> bool:
-        """Whether checks are needed at all, even for clients that have the cluster key."""
+        """Whether any request needs a permission check. Revocations also affect clients that have
+        the cluster key.
+        """
         return bool(self.holders or self.revoking or self.machine.revoked)
 
     def keep(self, clients: Container[NodeId]) -> None:
@@ -68,7 +70,9 @@ class Permissions:
         return self._protocol_of(server) >= CLAIMS_SINCE
 
     def claims_of(self, client: NodeId, passed_on: bytes) -> Claims | None:
-        """Return a client's claims. `passed_on` holds the claims that another server forwarded."""
+        """Return a client's claims. For a forwarded request, the claims are decoded from
+        `passed_on`.
+        """
         found = self.holders.get(client)
         if found is not None or not passed_on:
             return found
@@ -96,16 +100,16 @@ class Permissions:
         return f"session {session} does not belong to {claims.name}"
 
     def is_ahead(self, session: int) -> bool:
-        """Return whether the entry that would open this session has not been applied here yet."""
+        """Return whether the session may be too new for this server to know about."""
         known = self.machine.session_name(session) is not None
         return not known and opened_at(session) > self.machine.position.index
 
     def check_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
-        """Return (reason, detail) if the sender's name is revoked or its credential has expired,
-        else None.
+        """Check whether the sender's name is revoked or its credential has expired.
 
-        Call this only on a serving leader, because a follower may be behind. If `claims` is given,
-        the caller must already have checked the session.
+        Return (reason, detail) if so, and None otherwise. Call this only on a serving leader,
+        because a follower may be behind. If `claims` is given, the caller must already have checked
+        the session.
         """
         session, command = message.session, message.command
         if claims is None and self.is_ahead(session):

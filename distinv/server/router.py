@@ -150,7 +150,9 @@ class Router:
                 self.peers.on_event(event, now)
 
     def reset_links(self, now: int) -> None:
-        """Drop all messages in flight to and from other servers, so that both sides notice."""
+        """Reset the links to all other servers. Messages in flight are lost, and both ends of each
+        link are notified.
+        """
         endpoint, node = self.context.endpoint, self.context.node
         for peer in getattr(node.role, "peers", node.other_voters()):
             address = endpoint.address_of(peer)

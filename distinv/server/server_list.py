@@ -32,7 +32,9 @@ class _BeaconInfo:
 
 
 class ServerList:
-    """Maintains one engine's server list. It only reads the engine's components."""
+    """Maintains the list of the cluster's servers. This class reads other components but never
+    changes them.
+    """
 
     def __init__(self, context: Context, client_handler: ClientHandler, now: int) -> None:
         self.leaderless = LeaderlessTimer(context.node.self_id, now)
@@ -43,7 +45,9 @@ class ServerList:
         self._timing = context.timing
         self._limits = context.limits
         self.forked: Container[int] = ()
-        """Servers that are still named in a copied log but belong to a different history."""
+        """Servers whose history differs from ours. The log still lists them because it was
+        copied.
+        """
         self._beacons: dict[NodeId, _BeaconInfo] = {}
         """The most recently seen servers."""
         self._leader_list: Servers | None = None
@@ -54,8 +58,8 @@ class ServerList:
         self._newcomers: list[NodeId] = []
         """Clients that have not received a list yet."""
         self._sent_to_peers: dict[NodeId, Servers] = {}
-        """The list that this server, as leader, last sent to each peer over the peer's current
-        link.
+        """Maps each peer to the last server list that this leader sent to it. A peer's item is
+        removed when its link is reset.
         """
         self._refresh_at = now
 
@@ -95,7 +99,9 @@ class ServerList:
 
     @property
     def leader_list_size(self) -> int:
-        """The size of the leader's list plus the number of peers that were sent our list."""
+        """Number of servers in the leader's list, plus the number of peers to which this server has
+        sent its own list.
+        """
         return (len(self._leader_list.servers) if self._leader_list is not None else 0) + len(
             self._sent_to_peers
         )
@@ -295,7 +301,10 @@ def _without_index(servers: tuple[ServerInfo, ...]) -> tuple[ServerInfo, ...]:
 
 
 def _stable_fields(servers: Servers) -> Servers:
-    """Strip the fields that change constantly. Any other change is sent immediately."""
+    """Return the list without the fields that change constantly.
+
+    A change to any remaining field makes the server send the list immediately.
+    """
     infos = [replace(info, index=0, lag=None, no_quorum_us=None) for info in servers.servers]
     return replace(servers, servers=tuple(infos))
 
@@ -304,11 +313,12 @@ def _stable_fields(servers: Servers) -> Servers:
 
 
 class LeaderlessTimer:
-    """Measures how long this server has been without a leader that has a quorum.
+    """Measures how long this server has been without a working leader.
 
-    The timer starts when a leader is lost or steps down. It stops when this server follows a leader
-    or starts serving, which requires a majority to have its first entry. Winning an election is not
-    enough, so repeated fruitless elections count as one period without a quorum.
+    The timer starts when the leader is lost or steps down. The timer stops when this server follows
+    a leader or starts serving as the leader. Winning an election does not stop the timer, because a
+    majority must first store the new leader's first entry. A series of failed elections therefore
+    counts as one period.
     """
 
     def __init__(self, self_id: NodeId, now: int) -> None:

@@ -33,8 +33,8 @@ class SnapshotSender:
     def __init__(
         self, make: Callable[[], Callable[[], SnapshotSource]], timing: Timing, limits: Limits
     ):
-        """`make` is called on the loop and returns a function that creates a snapshot in a
-        thread.
+        """The sender calls `make` on the event loop. It returns a function that creates a snapshot,
+        and that function runs in a worker thread.
         """
         self._make = make
         self._timing = timing

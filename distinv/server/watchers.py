@@ -28,8 +28,8 @@ class _Watcher:
     client: NodeId
     query: Query
     claims: Claims | None
-    """The client's claims, kept here because the client handler may forget the client before the
-    reply is sent.
+    """A copy of the client's claims. The client handler may have forgotten the client by the time
+    of the reply.
     """
     until: int
     """Time at which the watcher gets an empty response."""

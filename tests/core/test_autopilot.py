@@ -83,7 +83,7 @@ def test_absent_voters_are_replaced_or_dropped_down_to_three(
         ([VOTER, SILENT, VOTER, READY], (1, 2, 3)),
     ],
 )
-def test_silent_voter_is_dropped_first_but_only_if_the_set_shrinks(
+def test_silent_voter_loses_its_vote_only_when_the_voter_set_shrinks(
     states: Sequence[str], voters: tuple[int, ...]
 ) -> None:
     assert best(*states) == voters

@@ -94,14 +94,14 @@ def test_bootstrap_under_random_faults_gives_one_cluster(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", sweep(range(12), default=2))
-def test_clusters_bootstrapped_without_expect_share_no_acceptor(seed: int) -> None:
+def test_server_never_helps_to_bootstrap_two_clusters(seed: int) -> None:
     """The witness checks the disks of all acceptors at every bootstrap."""
     faults = RandomFaults(seed, bootstrapped=False, expect=0)
     faults.run(2_500)
     assert faults.cluster.checker.bootstrapped
 
 
-def test_acceptance_counts_only_when_its_own_write_is_durable() -> None:
+def test_accepted_proposal_counts_only_after_it_is_written_to_disk() -> None:
     """The completion of an earlier write must not count for the acceptance.
 
     Otherwise a sole voter could announce a cluster, lose its acceptance in a crash, and bootstrap
@@ -145,7 +145,7 @@ def test_cluster_member_rejects_other_proposals() -> None:
     assert not any(answer.accepted for answer in denials)
 
 
-def test_member_rejects_a_proposal_only_once_its_log_is_durable() -> None:
+def test_member_waits_for_its_log_to_sync_before_rejecting_a_proposal() -> None:
     """A crash would leave the server uninitialized, and free to accept the proposal that it
     rejected.
     """
@@ -177,7 +177,7 @@ def test_server_keeps_its_leader_when_bootstrap_completes_late() -> None:
     assert (server.cluster_id, server.node.leader) == (CLUSTER_ID, leader)
 
 
-def test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster() -> None:
+def test_new_servers_form_no_cluster_if_a_leaderless_cluster_exists() -> None:
     """Existing data takes precedence: two uninitialized servers wait for a member that has no
     quorum.
     """
@@ -195,7 +195,7 @@ def test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster() -> None:
     assert cluster[5].cluster_id == CLUSTER_ID
 
 
-def test_wrong_size_proposal_is_rejected_and_then_abandoned() -> None:
+def test_proposal_with_the_wrong_number_of_voters_is_rejected() -> None:
     """If the proposal were ignored, a server that accepted it under another `expect` would wait
     forever.
     """

@@ -63,7 +63,7 @@ def proposal(cluster_id: int, *nodes: int) -> VoterSet:
     return VoterSet("shop", cluster_id, tuple(Voter(node, f"s{node}") for node in nodes))
 
 
-def test_server_that_lost_its_disk_counts_once() -> None:
+def test_server_that_returns_with_a_new_id_is_not_counted_twice() -> None:
     """The server returns at the same address with a new id. Two machines must not count as
     three.
     """

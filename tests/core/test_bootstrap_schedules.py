@@ -123,7 +123,7 @@ def settled(harness: BootstrapHarness) -> BootstrapHarness:
 
 
 @pytest.mark.parametrize("block", sweep(range(24), default=1))
-def test_servers_that_expect_all_servers_form_one_cluster(block: int) -> None:
+def test_one_cluster_forms_if_the_expected_server_count_is_correct(block: int) -> None:
     for seed in range(block * 50, block * 50 + 50):
         harness = settled(run_with_faults(seed, generate(seed, "all")))
         assert len(harness.bootstrapped) == 1, f"seed {seed}"
@@ -132,7 +132,7 @@ def test_servers_that_expect_all_servers_form_one_cluster(block: int) -> None:
 
 
 @pytest.mark.parametrize("expect", sweep(["none", "some"], default=1))
-def test_servers_that_expect_fewer_servers_all_join_some_cluster(expect: str) -> None:
+def test_every_server_joins_a_cluster_if_the_expected_count_is_too_low(expect: str) -> None:
     """Partitioned servers may form separate clusters, but each cluster must be valid."""
     clusters: Counter[int] = Counter()
     for seed in range(400):

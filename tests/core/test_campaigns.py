@@ -117,7 +117,7 @@ def test_pre_vote_grant_overrides_an_earlier_denial() -> None:
     assert cluster.messages(Prepare, 1)
 
 
-def test_late_ballot_rejection_raises_the_candidates_next_ballot() -> None:
+def test_candidate_picks_a_higher_ballot_after_a_late_rejection() -> None:
     """The server led in term 3, and only now learns that a peer has promised term 9."""
     cluster = isolated_pre_vote(3, dict.fromkeys(THREE, Ballot(3, A)))
     cluster[1].turn(events.Received(B, BallotRejected(Ballot(3, A), Ballot(9, C), 0)))
@@ -125,7 +125,7 @@ def test_late_ballot_rejection_raises_the_candidates_next_ballot() -> None:
     assert cluster.messages(Prepare, 1)[0].ballot == Ballot(10, A)
 
 
-def test_candidate_prepares_above_every_reported_ballot() -> None:
+def test_candidate_picks_a_ballot_higher_than_any_it_has_seen() -> None:
     cluster = CoreCluster(promised={1: Ballot(1, A), 2: Ballot(40, C), 3: Ballot(2, A)})
     campaign(cluster, 1)
     assert cluster.run(2_000, lambda: cluster[1].leads or cluster[1].node.promised.term > 40)
@@ -218,7 +218,7 @@ def test_watchdog_waits_for_another_servers_campaign() -> None:
     assert cluster.run(4_000, lambda: server.campaigns)
 
 
-def test_following_a_leader_ends_the_wait_for_its_campaign() -> None:
+def test_follower_stops_waiting_for_a_campaign_once_it_has_a_leader() -> None:
     """The follower must not wait out the rest of the leader's campaign timeout, which can be 3.2
     s.
     """
@@ -252,7 +252,7 @@ def test_rejections_of_another_ballot_do_not_end_a_campaign() -> None:
     assert cluster[1].campaigns
 
 
-def test_candidate_does_not_lead_until_its_own_promise_is_durable() -> None:
+def test_candidate_becomes_leader_only_after_saving_its_own_promise() -> None:
     cluster = CoreCluster()
     cluster.isolate(1)
     cluster[1].stalled = True
@@ -286,7 +286,7 @@ def test_candidate_follows_a_leader_with_a_higher_ballot() -> None:
     assert cluster[1].node.leader == C
 
 
-def test_candidate_rejects_a_lower_ballot_without_naming_a_leader() -> None:
+def test_rejection_from_a_candidate_names_no_leader() -> None:
     cluster = CoreCluster()
     cluster.isolate(2)
     campaign(cluster, 2, Ballot(1, B))
@@ -337,7 +337,7 @@ def pulling_from_one_of_two() -> tuple[CoreCluster, int, int, PullReply]:
     return cluster, source, 5 - source, gone
 
 
-def test_pull_falls_back_to_another_server_with_the_same_position() -> None:
+def test_candidate_fetches_entries_from_a_second_server_if_the_first_fails() -> None:
     """Promises report only positions, so entries can be pulled from any server with the same
     position.
     """
@@ -455,7 +455,7 @@ def test_campaign_fails_if_the_pulled_log_differs_from_the_promise() -> None:
     assert not cluster[1].campaigns
 
 
-def test_candidate_far_behind_forfeits_to_the_server_that_is_ahead() -> None:
+def test_lagging_candidate_yields_to_a_more_up_to_date_server() -> None:
     limits = Limits(catch_up_max_entries=10)
     cluster = CoreCluster(logs={1: BEHIND, 2: AHEAD, 3: BEHIND}, promised=PROMISED, limits=limits)
     cluster.isolate(3)
@@ -465,7 +465,7 @@ def test_candidate_far_behind_forfeits_to_the_server_that_is_ahead() -> None:
     assert cluster.messages(Pull, 1) == []
 
 
-def test_candidate_forfeits_only_once_and_then_pulls() -> None:
+def test_lagging_candidate_yields_once_and_then_fetches_the_entries() -> None:
     limits = Limits(catch_up_max_entries=10)
     cluster = CoreCluster(logs={1: BEHIND, 2: AHEAD, 3: BEHIND}, promised=PROMISED, limits=limits)
     cluster.isolate(3)
@@ -477,7 +477,7 @@ def test_candidate_forfeits_only_once_and_then_pulls() -> None:
     assert cluster.run(200, lambda: cluster[1].serves)
 
 
-def test_pre_vote_denied_just_after_a_leader_crash_is_retried_soon() -> None:
+def test_denied_pre_vote_is_retried_quickly_after_a_leader_crash() -> None:
     """Followers suspect their leader within milliseconds of each other."""
     cluster = CoreCluster(3)
     cluster.elect(1)
@@ -533,7 +533,7 @@ def test_pre_vote_denial_arriving_after_a_grant_is_ignored() -> None:
     assert server.campaigns, "the candidate can still win with servers 2 and 5"
 
 
-def test_leader_counts_a_late_promise_only_for_its_own_ballot() -> None:
+def test_leader_ignores_a_late_promise_for_another_ballot() -> None:
     cluster = CoreCluster()
     cluster.isolate(3)
     leader = cluster.elect(1)

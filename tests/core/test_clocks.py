@@ -43,7 +43,7 @@ def test_one_differing_clock_is_reported_but_does_not_prevent_trust() -> None:
     assert found.differing(SETS) == (C,)
 
 
-def test_silent_voter_is_no_reason_to_trust_the_local_clock() -> None:
+def test_local_clock_is_not_trusted_if_the_only_responder_disagrees() -> None:
     """One follower disagrees and the other has not responded, which is not enough to trust the
     clock.
 
@@ -57,7 +57,7 @@ def test_silent_voter_is_no_reason_to_trust_the_local_clock() -> None:
     assert found.trusted(SETS), "two of three clocks now agree"
 
 
-def test_majority_of_differing_clocks_outvotes_the_local_clock() -> None:
+def test_local_clock_is_not_trusted_if_a_majority_disagrees() -> None:
     found = clocks(b=SKEW + 1, c=SKEW + 2)
     assert found.outvoted(SETS)
     assert not found.trusted(SETS)
@@ -150,7 +150,7 @@ def test_leader_does_not_stamp_entries_with_a_jumped_clock() -> None:
     assert abs(log_time_us(cluster)) < SKEW, "log time must follow the corrected clock immediately"
 
 
-def test_crashed_voter_does_not_confirm_the_leaders_jumped_clock() -> None:
+def test_leader_does_not_trust_a_clock_jump_while_a_voter_is_down() -> None:
     """The crashed voter agreed with the leader before the jump, and the remaining voter has the
     correct time.
     """
@@ -222,7 +222,7 @@ def test_suspension_of_the_machine_is_not_a_clock_jump() -> None:
     assert found.read(EPOCH + HOUR, 3, 9 * HOUR)
 
 
-def test_suspension_does_not_restart_the_wait_for_a_clock_jump() -> None:
+def test_clock_jump_is_accepted_on_time_even_if_the_machine_sleeps() -> None:
     found = wall_clock()
     found.read(EPOCH + HOUR, 1)
     assert not found.read(EPOCH + 2 * HOUR, 2, HOUR), "this is still the same jump"
@@ -231,7 +231,7 @@ def test_suspension_does_not_restart_the_wait_for_a_clock_jump() -> None:
     assert found.offset_us == EPOCH + 2 * HOUR
 
 
-def test_log_time_methods_when_and_at_are_inverses() -> None:
+def test_log_time_converts_to_monotonic_time_and_back() -> None:
     found = LogTime()
     assert found.at(5) == 0, "the log has no timestamp yet"
     found.observe(EPOCH, 1_000)
@@ -311,7 +311,7 @@ def assert_time_advances(cluster: CoreCluster) -> None:
 
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("quick_settling")
-def test_log_time_advances_while_ahead_of_the_clocks(count: int) -> None:
+def test_log_time_advances_even_if_it_is_ahead_of_the_wall_clocks(count: int) -> None:
     """If log time waited for the clocks to catch up, nothing would expire for a day."""
     cluster = ahead(count)
     write(cluster, 3)

@@ -60,14 +60,14 @@ def test_follower_missing_compacted_entries_resumes_from_a_snapshot() -> None:
     assert cluster[3].node.log.base.index >= leader.node.log.base.index
 
 
-def test_leader_resends_behind_message_until_a_snapshot_is_installed() -> None:
+def test_leader_repeats_snapshot_needed_until_the_follower_installs_one() -> None:
     cluster, leader = short()
     cluster.heal()
     assert cluster.run(5_000, lambda: len(cluster[3].fetches) > 2)
     assert leader.serves
 
 
-def test_follower_ignores_a_stale_behind_message() -> None:
+def test_follower_ignores_an_outdated_request_to_fetch_a_snapshot() -> None:
     """One `SnapshotNeeded` was in flight while the follower caught up, and the other is from an
     earlier leader.
     """
@@ -98,7 +98,7 @@ def test_new_learner_is_initialized_from_a_snapshot() -> None:
     cluster.settle()
 
 
-def test_follower_whose_verified_index_was_compacted_gets_a_snapshot() -> None:
+def test_follower_gets_a_snapshot_if_the_leader_compacted_past_its_position() -> None:
     """The entries that the follower verified before it lost contact are no longer in the leader's
     log.
     """
@@ -125,7 +125,7 @@ def test_restarted_server_resumes_at_the_index_of_its_store() -> None:
     assert cluster.run(1_000, lambda: cluster.numbers()[-1] == 99)
 
 
-def test_ack_below_the_log_base_triggers_a_behind_message() -> None:
+def test_follower_that_acks_a_compacted_entry_is_told_to_fetch_a_snapshot() -> None:
     """The acknowledgement was in flight while the link was lost and the log was compacted."""
     cluster, leader = short()
     role: Any = leader.node.role
@@ -145,7 +145,7 @@ def test_compacting_an_empty_log_changes_nothing() -> None:
     assert (follower.node.log.base, follower.node.log.last) == (base, base)
 
 
-def test_restart_raises_the_promise_to_the_ballot_of_the_snapshot() -> None:
+def test_restarted_server_promises_at_least_the_ballot_of_its_snapshot() -> None:
     """Seed 50058: the store was replaced, but the write that raises the promise was lost."""
     cluster, _ = short()
     leader = cluster.elect(2)
@@ -261,7 +261,7 @@ def test_log_takes_its_last_time_from_the_snapshot() -> None:
     assert Log([], cache_bytes=1, base=base).last_time_us == 1_234
 
 
-def test_pending_write_does_not_lower_durable_index_below_a_snapshot() -> None:
+def test_older_write_does_not_lower_the_durable_index_after_a_snapshot() -> None:
     durability = Durability(3, 10_000_000)
     durability.record(PromiseRecord(Ballot(1, A)))
     write = durability.take_write(3, 0)

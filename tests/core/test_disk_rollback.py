@@ -74,7 +74,7 @@ def test_server_that_lost_only_its_promise_stops_participating() -> None:
     assert cluster.run(500, lambda: cluster[3].node.outdated)
 
 
-def test_outdated_server_drops_acks_that_were_waiting_for_a_sync() -> None:
+def test_server_sends_no_pending_acks_after_detecting_a_disk_rollback() -> None:
     cluster = CoreCluster()
     bootstrap = copy_of(cluster[3])
     leader = cluster.elect(1)
@@ -103,7 +103,7 @@ def test_ordinary_restart_is_not_mistaken_for_a_rollback() -> None:
     assert not any(each.node.outdated for each in cluster.servers.values())
 
 
-def test_heartbeat_of_an_earlier_leader_does_not_prove_a_rollback() -> None:
+def test_heartbeat_from_an_old_leader_is_not_taken_as_a_disk_rollback() -> None:
     """Entries acknowledged to an earlier leader may have been replaced by a later leader's
     entries.
     """
@@ -143,7 +143,7 @@ def roll_back_after_a_sale() -> CoreCluster:
     return cluster
 
 
-def test_voter_swap_waits_until_another_majority_has_the_sale() -> None:
+def test_voter_is_replaced_only_after_a_majority_has_the_last_write() -> None:
     """Otherwise the new voter and the voter that lacks the sale would form a majority."""
     cluster = roll_back_after_a_sale()
     cluster.run(5_000)
@@ -161,7 +161,7 @@ def test_voter_swap_waits_until_another_majority_has_the_sale() -> None:
 
 
 @pytest.mark.parametrize("knows", [2, 4])
-def test_sale_survives_a_leader_crash_during_the_voter_swap(knows: int) -> None:
+def test_write_survives_a_leader_crash_while_a_voter_is_being_replaced(knows: int) -> None:
     """Only one of the other servers has seen the swap.
 
     They are a majority of the new set only, so no leader that lacks the sale can be elected before
@@ -183,7 +183,7 @@ def test_sale_survives_a_leader_crash_during_the_voter_swap(knows: int) -> None:
 
 
 @pytest.mark.parametrize("apart_ms", [0, 300, 2_000])
-def test_two_rolled_back_voters_of_three_do_not_both_give_up_votes(apart_ms: int) -> None:
+def test_cluster_keeps_a_quorum_if_two_of_three_disks_are_rolled_back(apart_ms: int) -> None:
     """Both disks had reported a sync too early when the power failed.
 
     If both servers gave up their votes, no quorum could reassign them, and the leader could never

@@ -103,7 +103,7 @@ def test_client_command_prevents_dissolution() -> None:
     assert cluster.numbers() == [1]
 
 
-def test_server_that_held_a_truncated_command_does_not_dissolve() -> None:
+def test_server_that_ever_stored_a_command_does_not_dissolve_its_cluster() -> None:
     """A server that has reported client data must keep reporting it, because another cluster may
     have dissolved as a result.
     """
@@ -250,7 +250,7 @@ def test_dissolving_leader_does_not_wait_for_unreachable_followers() -> None:
 # --- snapshots and payloads -------------------------------------------------------------------
 
 
-def test_snapshot_can_set_has_client_data() -> None:
+def test_server_learns_from_a_snapshot_that_it_has_client_data() -> None:
     cluster, leader = settled()
     for has_client_data in (False, True):
         position = Position(leader.node.commit + 10, leader.node.leader_ballot, NO_HASH)
@@ -259,7 +259,7 @@ def test_snapshot_can_set_has_client_data() -> None:
         assert leader.node.has_client_data is has_client_data
 
 
-def test_malformed_successor_decodes_as_empty() -> None:
+def test_malformed_successor_record_decodes_to_an_empty_value() -> None:
     for payload in (b"", b"\xff", b"\x92\x01", b"\x92\x80\xa0"):
         assert decode_successor(payload) == Successor(0, "")
 
@@ -312,7 +312,7 @@ def test_server_stops_waiting_for_a_dissolved_cluster() -> None:
     assert bootstrap.accepted is not None
 
 
-def test_accepted_proposal_of_a_dissolved_cluster_is_abandoned() -> None:
+def test_server_abandons_a_proposal_if_that_cluster_has_dissolved() -> None:
     bootstrap = blank(accepted=HIGHER, joins=LOWER)
     assert bootstrap.cluster_id == HIGHER
     assert bootstrap.on_dissolved(LOWER, 0) == []
@@ -321,7 +321,7 @@ def test_accepted_proposal_of_a_dissolved_cluster_is_abandoned() -> None:
     assert bootstrap.record().refused == (HIGHER,)
 
 
-def test_cluster_gone_event_affects_only_uninitialized_servers() -> None:
+def test_only_uninitialized_servers_react_to_a_cluster_gone_event() -> None:
     cluster = CoreCluster(3, bootstrapped=False, expect=3)
     cluster.isolate(1)
     cluster[1].turn(

@@ -115,7 +115,7 @@ def test_nothing_is_reported_durable_or_released_before_the_sync(
     assert not bench.held
 
 
-def test_late_sync_does_not_cover_entries_replaced_by_truncation() -> None:
+def test_sync_from_before_a_truncation_does_not_make_new_entries_durable() -> None:
     durability = Durability(1, 10_000_000)
     durability.record(A_PROMISE)
     first = durability.take_write(5, now=0)

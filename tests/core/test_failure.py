@@ -58,7 +58,7 @@ def test_reset_restores_the_minimum_timeout() -> None:
     assert each.deadline() == FLOOR
 
 
-def test_refused_connection_counts_until_the_next_heartbeat() -> None:
+def test_leader_is_suspected_after_a_refused_connection_until_it_responds() -> None:
     each, _ = detector()
     each.heard(0)
     each.refused_at = 10 * MS
@@ -92,7 +92,7 @@ def test_local_lateness_lengthens_the_timeout_temporarily() -> None:
     assert each.deadline() == last + FLOOR
 
 
-def test_slight_local_lateness_is_ignored() -> None:
+def test_slightly_late_timer_does_not_affect_the_health_score() -> None:
     _, health = detector()
     assert health.observe(0, TIMING.heartbeat_us) == 0
     assert health.score == 0
@@ -107,7 +107,7 @@ def test_local_pause_does_not_count_as_leader_silence() -> None:
     assert not each.hears(slept + FLOOR)
 
 
-def test_discounting_a_pause_does_not_move_last_heard_into_the_future() -> None:
+def test_pause_never_moves_the_last_heartbeat_time_into_the_future() -> None:
     each, _ = detector()
     each.heard(100 * MS)
     each.discount_pause(5_000 * MS, 200 * MS)

@@ -48,7 +48,7 @@ def test_snapshot_discards_a_diverged_log_and_its_durable_index() -> None:
     assert follower.node.log.last_index <= last
 
 
-def test_snapshot_of_a_later_ballot_raises_the_promise() -> None:
+def test_installing_a_snapshot_raises_the_promised_ballot() -> None:
     """Seed 4855: the log ended above the promise. A server must reject ballots below that of its
     last entry.
     """

@@ -66,7 +66,7 @@ def campaign(server: Server, ordered_by: Ballot) -> None:
 # --- 1: a ballot has one owner, is durable before use, and is never reused --------------------
 
 
-def test_1_candidates_promise_is_durable_before_prepare_is_sent() -> None:
+def test_invariant_1_candidate_saves_its_promise_before_sending_prepare() -> None:
     cluster = CoreCluster()
     cluster[1].stalled = True
     campaign(cluster[1], Ballot(1, B))
@@ -78,7 +78,7 @@ def test_1_candidates_promise_is_durable_before_prepare_is_sent() -> None:
 
 
 @pytest.mark.parametrize("kept", [0, 1])
-def test_1_restarted_candidate_prepares_above_its_stored_ballot(kept: int) -> None:
+def test_invariant_1_candidate_uses_a_higher_ballot_after_a_restart(kept: int) -> None:
     """The pitfall is that a server leads again in the ballot in which it crashed before its
     sync.
     """
@@ -95,7 +95,7 @@ def test_1_restarted_candidate_prepares_above_its_stored_ballot(kept: int) -> No
     assert all(server.node.promised.node == A for server in (cluster[1],) if kept)
 
 
-def test_1_leader_that_crashes_before_its_sync_uses_a_new_ballot() -> None:
+def test_invariant_1_leader_that_crashes_before_its_sync_uses_a_new_ballot() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     first = leader.node.leader_ballot
@@ -111,7 +111,7 @@ def test_1_leader_that_crashes_before_its_sync_uses_a_new_ballot() -> None:
     assert again.node.leader_ballot > first
 
 
-def test_1_prepare_for_another_servers_ballot_is_ignored() -> None:
+def test_invariant_1_prepare_is_ignored_if_the_sender_does_not_own_the_ballot() -> None:
     cluster = CoreCluster()
     cluster[1].turn(events.Received(B, prepare(9, 3)))
     cluster.run(10)
@@ -119,7 +119,7 @@ def test_1_prepare_for_another_servers_ballot_is_ignored() -> None:
     assert cluster.messages(Promise, 1) == []
 
 
-def test_1_leader_using_another_servers_ballot_is_ignored() -> None:
+def test_invariant_1_leader_is_ignored_if_it_does_not_own_its_ballot() -> None:
     cluster = CoreCluster()
     theirs = Ballot(9, C)
     entry = make_entry(cluster[1].node.log.last, theirs, 0, EntryKind.NOOP, b"")
@@ -131,14 +131,14 @@ def test_1_leader_using_another_servers_ballot_is_ignored() -> None:
 
 
 @pytest.mark.parametrize("ballot", [Ballot(5, A), Ballot(1, B)])
-def test_1_become_leader_requires_its_own_promised_ballot(ballot: Ballot) -> None:
+def test_invariant_1_server_can_lead_only_in_its_own_promised_ballot(ballot: Ballot) -> None:
     cluster = CoreCluster()
     cluster[1].turn(events.Received(B, prepare(1, 2)))
-    with pytest.raises(InvariantBroken, match="cannot lead"):
+    with pytest.raises(InvariantBroken, match="cannot become leader"):
         cluster[1].node.become_leader(ballot)
 
 
-def test_1_prepare_is_ignored_once_its_sender_has_appended_as_leader() -> None:
+def test_invariant_1_late_prepare_from_the_current_leader_is_ignored() -> None:
     cluster, leader = led()
     before = len(cluster.messages(Promise, 2))
     cluster[2].turn(events.Received(A, Prepare(leader.node.leader_ballot, NO_BALLOT, 1)))
@@ -150,7 +150,7 @@ def test_1_prepare_is_ignored_once_its_sender_has_appended_as_leader() -> None:
     assert len(cluster.messages(Promise, 2)) == before
 
 
-def test_1_far_higher_term_is_approached_in_steps() -> None:
+def test_invariant_1_server_catches_up_with_a_huge_term_in_steps() -> None:
     cluster = CoreCluster()
     far = Ballot(3 * TERM_JUMP_MAX, B)
     for step in (1, 2):
@@ -162,7 +162,7 @@ def test_1_far_higher_term_is_approached_in_steps() -> None:
     assert cluster[1].node.leader == B
 
 
-def test_1_far_higher_term_is_ignored_while_there_is_a_leader() -> None:
+def test_invariant_1_server_with_a_leader_ignores_a_huge_term() -> None:
     cluster = CoreCluster()
     cluster[1].turn(events.Received(B, Heartbeat(Ballot(1, B), 0, 0, 0)))
     cluster[1].turn(events.Received(C, prepare(TERM_JUMP_MAX + 2, 3)))
@@ -172,7 +172,7 @@ def test_1_far_higher_term_is_ignored_while_there_is_a_leader() -> None:
 # --- 2: promises ------------------------------------------------------------------------------
 
 
-def test_2_promise_is_durable_before_it_is_sent() -> None:
+def test_invariant_2_promise_is_durable_before_it_is_sent() -> None:
     cluster = CoreCluster()
     cluster[2].stalled = True
     cluster[2].turn(events.Received(A, prepare(1, 1)))
@@ -184,7 +184,7 @@ def test_2_promise_is_durable_before_it_is_sent() -> None:
     assert len(cluster.messages(Promise, 2)) == 2
 
 
-def test_2_repeated_promises_are_identical() -> None:
+def test_invariant_2_repeated_promises_are_identical() -> None:
     cluster = CoreCluster()
     for _ in range(3):
         cluster[2].turn(events.Received(A, prepare(1, 1)))
@@ -195,14 +195,14 @@ def test_2_repeated_promises_are_identical() -> None:
 
 
 @pytest.mark.parametrize("ballot", [Ballot(4, A), Ballot(5, C)])
-def test_2_promise_never_decreases(ballot: Ballot) -> None:
+def test_invariant_2_promise_never_decreases(ballot: Ballot) -> None:
     cluster = CoreCluster()
     cluster[2].turn(events.Received(C, prepare(5, 3)))
-    with pytest.raises(InvariantBroken, match="is not above"):
+    with pytest.raises(InvariantBroken, match="must be higher than the current promise"):
         cluster[2].node.raise_promise(ballot)
 
 
-def test_2_promise_survives_a_crash() -> None:
+def test_invariant_2_promise_survives_a_crash() -> None:
     cluster = CoreCluster()
     cluster[2].turn(events.Received(C, prepare(5, 3)))
     cluster.run(10)
@@ -214,7 +214,7 @@ def test_2_promise_survives_a_crash() -> None:
     ]
 
 
-def test_2_only_a_promise_for_the_exact_ballot_counts() -> None:
+def test_invariant_2_candidate_ignores_promises_for_other_ballots() -> None:
     cluster = CoreCluster()
     cluster.isolate(1)
     server = cluster[1]
@@ -228,7 +228,7 @@ def test_2_only_a_promise_for_the_exact_ballot_counts() -> None:
     assert server.leads
 
 
-def test_2_append_above_the_promise_raises_it_in_the_same_write() -> None:
+def test_invariant_2_new_ballot_and_its_entries_are_written_together() -> None:
     """The pitfall is that the promise and the entries are written separately, with a crash in
     between.
     """
@@ -258,7 +258,7 @@ def test_2_append_above_the_promise_raises_it_in_the_same_write() -> None:
         ([(1, 1), (1, 1)], [(1, 1)], "mine"),
     ],
 )
-def test_3_logs_are_compared_by_last_ballot_and_then_by_length(
+def test_invariant_3_logs_are_compared_by_last_ballot_and_then_by_length(
     mine: list[tuple[int, int]], theirs: list[tuple[int, int]], chosen: str
 ) -> None:
     logs = {1: log_of(THREE, *mine), 2: log_of(THREE, *theirs), 3: log_of(THREE)}
@@ -269,7 +269,7 @@ def test_3_logs_are_compared_by_last_ballot_and_then_by_length(
     assert cluster.committed[: len(expected)] == expected
 
 
-def test_3_high_promise_does_not_make_a_log_more_up_to_date() -> None:
+def test_invariant_3_promised_ballot_does_not_affect_which_log_wins() -> None:
     logs = {1: log_of(THREE, (1, 1), (1, 1)), 2: log_of(THREE, (1, 1)), 3: log_of(THREE)}
     cluster = CoreCluster(logs=logs, promised={1: Ballot(1, A), 2: Ballot(50, B), 3: Ballot(50, B)})
     cluster.isolate(3)
@@ -281,7 +281,7 @@ def test_3_high_promise_does_not_make_a_log_more_up_to_date() -> None:
 # --- 4: nothing commits before the leader's no-op ---------------------------------------------
 
 
-def test_4_entry_of_an_older_ballot_is_not_committed_by_counting() -> None:
+def test_invariant_4_majority_alone_does_not_commit_an_older_entry() -> None:
     """Figure 8 of the Raft paper: a majority holds entry 2 of ballot 1.1, yet it can be lost."""
     old, other = [(1, 1)], [(2, 3)]
     logs = {1: log_of(THREE, *old), 2: log_of(THREE, *old), 3: log_of(THREE, *other)}
@@ -306,7 +306,7 @@ def test_4_entry_of_an_older_ballot_is_not_committed_by_counting() -> None:
     assert cluster.committed[1].ballot == Ballot(2, C)
 
 
-def test_4_no_client_command_is_appended_before_the_leader_serves() -> None:
+def test_invariant_4_no_client_command_is_appended_before_the_leader_serves() -> None:
     cluster = CoreCluster()
     acks = cluster.hold(lambda message: isinstance(message, (AppendAck, HeartbeatAck)))
     server = cluster[1]
@@ -322,7 +322,7 @@ def test_4_no_client_command_is_appended_before_the_leader_serves() -> None:
 # --- 5: only voters count ---------------------------------------------------------------------
 
 
-def test_5_learners_do_not_count() -> None:
+def test_invariant_5_learners_do_not_count() -> None:
     cluster, leader = led(learners=2)
     cluster.isolate(2)
     cluster.isolate(3)
@@ -336,7 +336,7 @@ def test_5_learners_do_not_count() -> None:
     assert not leader.leads, "learners must not keep a leader in office"
 
 
-def test_5_voter_set_comes_from_the_log_not_from_reachability() -> None:
+def test_invariant_5_voter_set_comes_from_the_log_not_from_reachability() -> None:
     """Two of five voters do not become a quorum, however long they are alone."""
     cluster, _ = led(5)
     for id in (3, 4, 5):
@@ -365,7 +365,7 @@ def stale_tail() -> tuple[CoreCluster, Ballot]:
     return cluster, ballot
 
 
-def test_6_heartbeat_does_not_acknowledge_or_commit_a_stale_tail() -> None:
+def test_invariant_6_heartbeat_does_not_commit_stale_entries() -> None:
     cluster, ballot = stale_tail()
     server = cluster[2]
     server.turn(events.Received(A, Heartbeat(ballot, 3, 3, 0)))
@@ -378,7 +378,7 @@ def test_6_heartbeat_does_not_acknowledge_or_commit_a_stale_tail() -> None:
     assert [entry.ballot for entry in server.durable] == [NO_BALLOT, Ballot(2, A), ballot]
 
 
-def test_6_ack_covers_only_the_entries_that_the_leader_sent() -> None:
+def test_invariant_6_follower_acks_only_entries_that_the_leader_sent() -> None:
     cluster, ballot = stale_tail()
     server = cluster[2]
     server.turn(events.Received(A, Append(ballot, log_of(THREE)[0].position, (), 3, 0)))
@@ -387,7 +387,7 @@ def test_6_ack_covers_only_the_entries_that_the_leader_sent() -> None:
     assert server.node.commit == 1
 
 
-def test_6_verified_index_restarts_at_zero_in_each_ballot() -> None:
+def test_invariant_6_verified_index_restarts_at_zero_in_each_ballot() -> None:
     cluster, _ = led()
     assert cluster[3].node.role.verified == 2  # type: ignore[union-attr]
     ballot = Ballot(9, B)
@@ -396,7 +396,7 @@ def test_6_verified_index_restarts_at_zero_in_each_ballot() -> None:
     assert cluster.messages(HeartbeatAck, 3, 2)[-1].verified == 0
 
 
-def test_6_entries_are_not_acknowledged_until_durable() -> None:
+def test_invariant_6_entries_are_not_acknowledged_until_durable() -> None:
     cluster, leader = led()
     cluster[3].stalled = True
     leader.submit(1)
@@ -408,7 +408,7 @@ def test_6_entries_are_not_acknowledged_until_durable() -> None:
 # --- 7: entries are applied only when locally durable -----------------------------------------
 
 
-def test_7_follower_does_not_apply_an_entry_until_it_is_durable() -> None:
+def test_invariant_7_follower_does_not_apply_an_entry_until_it_is_durable() -> None:
     cluster, leader = led()
     cluster[3].stalled = True
     leader.submit(1)
@@ -422,7 +422,7 @@ def test_7_follower_does_not_apply_an_entry_until_it_is_durable() -> None:
     assert cluster[3].applied == 3
 
 
-def test_7_leader_does_not_apply_an_entry_until_it_is_durable() -> None:
+def test_invariant_7_leader_does_not_apply_an_entry_until_it_is_durable() -> None:
     cluster, leader = led()
     leader.stalled = True
     leader.submit(1)
@@ -435,10 +435,10 @@ def test_7_leader_does_not_apply_an_entry_until_it_is_durable() -> None:
     assert leader.applied == 3
 
 
-def test_7_node_does_not_start_if_the_store_is_ahead_of_the_journal() -> None:
+def test_invariant_7_startup_fails_if_the_store_is_ahead_of_the_journal() -> None:
     """An older journal was restored, so the applied entries can no longer be verified."""
     timing = Timing()
-    with pytest.raises(InvariantBroken, match="store is at 5, but the journal ends at 0"):
+    with pytest.raises(InvariantBroken, match="applied entry 5, but the journal ends at entry 0"):
         Node(
             Startup(A, "s1", "shop", MemoryStorage().recover(), 5, timing, Limits(), Random(1), 0),
             expect=3,
@@ -450,7 +450,7 @@ def test_7_node_does_not_start_if_the_store_is_ahead_of_the_journal() -> None:
 # --- 8: truncation ----------------------------------------------------------------------------
 
 
-def test_8_matching_entries_are_not_truncated() -> None:
+def test_invariant_8_matching_entries_are_not_truncated() -> None:
     """A delayed `Append` must not remove entries that the follower has received since."""
     cluster = CoreCluster()
     leader = cluster.elect(1)
@@ -466,7 +466,7 @@ def test_8_matching_entries_are_not_truncated() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_8_leader_that_contradicts_committed_entries_is_not_followed(at: int) -> None:
+def test_invariant_8_leader_that_contradicts_committed_entries_is_not_followed(at: int) -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     leader.submit(1)
@@ -478,7 +478,9 @@ def test_8_leader_that_contradicts_committed_entries_is_not_followed(at: int) ->
     previous, entry = [(server.durable[1].position, forged), (forged.position, later)][at - 1]
     server.turn(events.Received(C, Append(ballot, previous, (entry,), 3, 0)))
     assert server.node.log.last_index == server.node.commit == 3
-    assert any("contradicts entry 3, which is committed here" in line for line in server.log_lines)
+    assert any(
+        "contradicts entry 3, which this server has committed" in line for line in server.log_lines
+    )
     for _ in range(2):
         server.turn(events.Received(C, Heartbeat(ballot, 3, 4, 0)))
         assert server.node.leader != C
@@ -489,7 +491,7 @@ def test_8_leader_that_contradicts_committed_entries_is_not_followed(at: int) ->
     assert len([line for line in server.log_lines if "contradicts" in line]) == 1, "rate-limited"
 
 
-def test_8_committed_entries_are_never_truncated() -> None:
+def test_invariant_8_committed_entries_are_never_truncated() -> None:
     """A server that is about to truncate a committed entry stops instead."""
     cluster = CoreCluster()
     cluster.elect(1).submit(1)
@@ -500,17 +502,17 @@ def test_8_committed_entries_are_never_truncated() -> None:
         node.adopt((forged,))
 
 
-def test_8_entries_that_break_the_hash_chain_are_dropped() -> None:
+def test_invariant_8_entries_that_break_the_hash_chain_are_dropped() -> None:
     cluster, leader = led()
     server, ballot = cluster[2], leader.node.leader_ballot
     last = server.node.log.last
     forged = make_entry(Position(last.index, last.ballot, bytes(16)), ballot, 0, 0, b"")
     server.turn(events.Received(A, Append(ballot, last, (forged,), 3, 0)))
     assert server.node.log.last == last
-    assert any("their hashes do not continue" in line for line in server.log_lines)
+    assert any("their hashes do not match" in line for line in server.log_lines)
 
 
-def test_8_malformed_voter_set_is_not_appended() -> None:
+def test_invariant_8_malformed_voter_set_is_not_appended() -> None:
     """A voter set takes effect as soon as it is appended, so it must be validated first."""
     cluster, leader = led()
     server, ballot = cluster[2], leader.node.leader_ballot
@@ -523,7 +525,7 @@ def test_8_malformed_voter_set_is_not_appended() -> None:
 # --- 9 and 10: one history --------------------------------------------------------------------
 
 
-def test_9_append_after_an_unknown_position_gets_a_mismatch() -> None:
+def test_invariant_9_follower_rejects_entries_that_would_leave_a_gap() -> None:
     cluster = CoreCluster()
     server = cluster[2]
     strange = Position(5, Ballot(1, A), bytes(range(16)))
@@ -532,7 +534,7 @@ def test_9_append_after_an_unknown_position_gets_a_mismatch() -> None:
     assert server.node.commit == 1
 
 
-def test_10_acknowledged_commands_survive_leader_changes() -> None:
+def test_invariant_10_acknowledged_commands_survive_leader_changes() -> None:
     cluster = CoreCluster(5)
     number = 0
     for id in (1, 2, 3, 4, 5, 1):
@@ -550,7 +552,7 @@ def test_10_acknowledged_commands_survive_leader_changes() -> None:
 # --- 11: disk failures ------------------------------------------------------------------------
 
 
-def test_11_nothing_proceeds_until_a_write_completes() -> None:
+def test_invariant_11_cluster_makes_no_progress_while_disk_writes_hang() -> None:
     """While writes hang, there is no promise, acknowledgement, applied entry or leader."""
     cluster, _ = led()
     for server in cluster.servers.values():

@@ -117,7 +117,7 @@ def test_sole_voter_rejects_a_transfer() -> None:
     assert leader.responses[7].detail.startswith("no other voter is available to take over")
 
 
-def test_aborted_transfer_reports_not_yet_to_all_requests() -> None:
+def test_pending_requests_are_told_to_retry_when_a_transfer_is_aborted() -> None:
     cluster = CoreCluster(limits=Limits(servers_max=2))
     leader = cluster.elect(1)
     cluster.settle()
@@ -226,7 +226,7 @@ def test_follower_accepts_a_transfer_only_from_its_current_leader() -> None:
     assert cluster[3].campaigns
 
 
-def test_transfer_by_a_former_leader_cannot_depose_the_current_leader() -> None:
+def test_transfer_from_a_former_leader_does_not_depose_the_current_leader() -> None:
     cluster = CoreCluster()
     first = cluster.elect(1).node.leader_ballot
     cluster.settle()
@@ -255,7 +255,7 @@ def test_leader_stays_if_no_voter_has_a_better_clock() -> None:
     assert cluster.committed[-1].time_us == 0, "none of these clocks may be trusted"
 
 
-def test_leader_with_an_outvoted_clock_transfers_leadership() -> None:
+def test_leader_transfers_leadership_if_its_clock_is_wrong() -> None:
     cluster = CoreCluster()
     cluster[1].skew_us = 60_000 * MS
     cluster[1].restart()

@@ -147,7 +147,7 @@ def test_leaving_leader_never_becomes_the_only_voter(away: tuple[int, int], afte
 
 
 @pytest.mark.parametrize("sync_ms", sweep([450, 700, 430, 490, 500, 900], default=2))
-def test_slow_test_write_of_a_replacement_does_not_shrink_the_set(sync_ms: int) -> None:
+def test_voter_set_does_not_shrink_if_the_replacement_has_a_slow_disk(sync_ms: int) -> None:
     """In an idle cluster the removal must finish and keep three voters, with syncs below or above
     half a second.
     """
@@ -294,7 +294,7 @@ def test_leader_without_a_vote_can_still_leave() -> None:
     assert cluster.run(10_000, lambda: may_stop(cluster, 1))
 
 
-def test_removal_stays_confirmed_if_requested_again_without_confirmation() -> None:
+def test_repeating_a_removal_request_does_not_undo_its_confirmation() -> None:
     cluster = running_cluster(3, 1, Timing())
     cluster.run(3_000)
     changes: Any = cluster[1].node.role.changes

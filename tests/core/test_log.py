@@ -83,7 +83,7 @@ def test_applied_bodies_are_evicted_except_for_voter_entries() -> None:
     assert log.body(10) is not None
 
 
-def test_bodies_method_respects_the_size_limit_but_returns_at_least_one() -> None:
+def test_log_returns_at_least_one_entry_despite_the_size_limit() -> None:
     log = log_from(log_of([1], *[(1, 1)] * 5))
     assert log.bodies(2, 6, 0) == [log.body(2)]
     assert log.bodies(5, 4, 100) == []
@@ -119,7 +119,7 @@ logs = st.lists(st.integers(0, 3), max_size=12).map(
 
 
 @given(logs, st.integers(0, 15), st.integers(0, 20))
-def test_guess_match_returns_the_last_index_that_may_match(
+def test_log_finds_the_last_index_that_could_match_another_log(
     entries: list[Entry], index: int, term: int
 ) -> None:
     log, ballot = log_from(entries), Ballot(term, NodeId(1))
@@ -152,7 +152,7 @@ def test_probing_finds_a_common_prefix_of_two_logs(mine: list[Entry], theirs: li
     assert probes <= len(mine)
 
 
-def test_more_up_to_date_ranks_the_last_ballot_above_the_length() -> None:
+def test_log_with_a_newer_ballot_is_more_up_to_date_than_a_longer_log() -> None:
     low, high = Ballot(1, NodeId(9)), Ballot(2, NodeId(1))
     longer, newer = Position(50, low, b""), Position(3, high, b"")
     assert more_up_to_date(newer, longer)

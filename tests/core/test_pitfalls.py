@@ -51,7 +51,7 @@ def test_competing_nominees_do_not_outbid_each_other_forever(latency_ms: int) ->
 
 
 @pytest.mark.parametrize("name", ELECTIONS)
-def test_returning_bully_does_not_depose_a_healthy_leader(name: str) -> None:
+def test_restarted_server_with_the_highest_id_does_not_depose_the_leader(name: str) -> None:
     cluster = CoreCluster(election=ELECTIONS[name])
     cluster[3].crash()
     leader = cluster.settle()
@@ -195,7 +195,7 @@ def test_cluster_recovers_when_all_servers_restart_at_once() -> None:
 # --- a candidate cut off after its promise ----------------------------------------------------
 
 
-def test_leader_prepares_above_a_returning_candidates_promise() -> None:
+def test_leader_starts_a_higher_ballot_when_a_failed_candidate_returns() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()
@@ -209,7 +209,7 @@ def test_leader_prepares_above_a_returning_candidates_promise() -> None:
     assert cluster.numbers() == [1]
 
 
-def test_preparing_above_a_ballot_rejection_is_rate_limited() -> None:
+def test_leader_limits_how_often_it_starts_a_new_ballot_after_rejections() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()
@@ -223,7 +223,7 @@ def test_preparing_above_a_ballot_rejection_is_rate_limited() -> None:
     assert 1 <= len(ballots) <= 4
 
 
-def test_ballot_rejection_naming_another_leader_ends_the_leadership() -> None:
+def test_leader_steps_down_when_a_peer_reports_another_leader() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()
@@ -308,7 +308,7 @@ def test_leader_with_a_dead_disk_steps_down_while_serving_reads(count: int, boun
     assert not leader.leads
 
 
-def test_follower_with_a_dead_disk_does_not_sustain_a_leaders_quorum() -> None:
+def test_follower_with_a_dead_disk_does_not_count_towards_the_quorum() -> None:
     """A follower with a dead disk must not respond to heartbeats.
 
     Otherwise the leader would keep a quorum that cannot commit, and prevent the election of a
@@ -326,7 +326,7 @@ def test_follower_with_a_dead_disk_does_not_sustain_a_leaders_quorum() -> None:
     assert cluster.run(500, lambda: cluster.numbers()[-1:] == [2])
 
 
-def test_slow_disks_do_not_end_a_leadership() -> None:
+def test_leader_does_not_step_down_when_all_disks_are_slow() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()
@@ -414,7 +414,7 @@ def test_paused_leader_keeps_leading_if_it_was_not_replaced() -> None:
     assert leader.serves
 
 
-def test_leader_that_was_paused_through_an_election_serves_nothing() -> None:
+def test_paused_leader_serves_no_reads_after_it_is_replaced() -> None:
     """There is no lease: however recent the leader's last round seems, another leader has written
     since.
     """

@@ -144,7 +144,7 @@ class Listening(Silent):
         return ()
 
 
-def test_election_is_notified_when_a_voter_set_is_truncated() -> None:
+def test_election_plugin_is_notified_when_a_voter_change_is_undone() -> None:
     """The election learns of a voter set when it is appended, and must also learn when it is
     dropped.
     """

@@ -30,7 +30,7 @@ def test_read_that_arrives_during_a_round_waits_for_the_next_round() -> None:
     assert rounds.confirm(SETS, {B: 2}, ME) == ((2,), 6)
 
 
-def test_one_round_serves_all_waiting_reads_at_the_highest_index() -> None:
+def test_one_heartbeat_round_confirms_all_waiting_reads() -> None:
     rounds = ReadRounds()
     for request_id, commit in ((1, 5), (2, 5), (3, 9)):
         rounds.add(request_id, commit)
@@ -48,7 +48,7 @@ def test_round_without_a_quorum_confirms_no_read() -> None:
     assert rounds.confirm(SETS, {B: 1}, ME) is None
 
 
-def test_overdue_round_is_retried_and_includes_later_reads() -> None:
+def test_retried_heartbeat_round_includes_reads_that_arrived_later() -> None:
     rounds = ReadRounds()
     rounds.add(1, commit=5)
     assert rounds.next_round(0, GAP)
@@ -71,7 +71,7 @@ def test_new_read_has_no_deadline_until_its_round_starts() -> None:
 # --- a follower's requests --------------------------------------------------------------------
 
 
-def test_response_serves_the_reads_that_preceded_its_request() -> None:
+def test_read_index_applies_only_to_reads_queued_before_the_request() -> None:
     requests = ReadIndexRequests()
     requests.add(1, 0)
     assert requests.next_request(0, GAP) == 1
@@ -83,7 +83,7 @@ def test_response_serves_the_reads_that_preceded_its_request() -> None:
     assert not requests.waiting
 
 
-def test_older_response_serves_only_the_older_reads() -> None:
+def test_response_to_an_old_request_does_not_complete_newer_reads() -> None:
     requests = ReadIndexRequests()
     requests.add(1, 0)
     requests.next_request(0, GAP)
@@ -321,7 +321,7 @@ def test_read_in_an_idle_cluster_costs_one_heartbeat_round() -> None:
     assert len(cluster.messages(Heartbeat, 1, 2)) - before <= 2
 
 
-def test_read_index_request_after_idle_time_is_not_seen_as_a_pause() -> None:
+def test_idle_leader_does_not_mistake_its_idle_time_for_a_pause() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
     cluster.settle()

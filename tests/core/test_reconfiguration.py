@@ -125,7 +125,7 @@ def test_eviction_does_not_shrink_the_voter_set_below_three() -> None:
     assert cluster.leader is cluster[1]
 
 
-def test_leader_that_receives_nothing_does_not_change_the_voters() -> None:
+def test_leader_does_not_change_the_voters_while_it_receives_no_messages() -> None:
     """The leader could otherwise append a set with no available majority.
 
     In seed 1016, a leader that received no messages removed the healthy voters.
@@ -161,7 +161,7 @@ def test_server_that_has_just_crashed_is_not_promoted(late_ms: int) -> None:
 
 
 @pytest.mark.parametrize("first", ["datagrams", "timer"])
-def test_acks_from_before_a_leader_pause_do_not_prove_readiness(first: str) -> None:
+def test_leader_does_not_promote_learners_based_on_acks_from_before_a_pause(first: str) -> None:
     """The acknowledgements waited in the leader's socket while their senders crashed."""
     cluster = CoreCluster(1, learners=2)
     cluster.settle()
@@ -353,7 +353,7 @@ def test_removed_server_abstains_before_the_removal_is_confirmed() -> None:
     assert cluster[5].node.abstains, "the server must abstain before the removal is confirmed"
 
 
-def test_abstaining_learner_is_dropped_soon_after_it_stops() -> None:
+def test_leader_forgets_a_removed_server_soon_after_the_server_stops() -> None:
     cluster = running_cluster(5, 0)
     cluster[1].change_vote(7, 5, votes=False)
     assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
@@ -564,7 +564,7 @@ def test_removal_needs_no_confirmation_if_a_learner_can_replace_it() -> None:
     assert cluster[1].responses[7].done
 
 
-def test_new_leader_waits_for_learners_before_requiring_confirmation() -> None:
+def test_new_leader_postpones_a_removal_until_it_has_found_the_learners() -> None:
     """Learners that could replace the voter may not have discovered the new leader yet."""
     cluster = running_cluster(3, 1)
     cluster[1].crash()
@@ -635,7 +635,7 @@ def test_removed_sole_voter_is_not_promoted_again() -> None:
     assert has_voters(cluster, 3)
 
 
-def test_delayed_ack_from_before_a_removal_does_not_end_abstention() -> None:
+def test_delayed_ack_does_not_get_a_removed_server_promoted() -> None:
     """Acknowledgements can be reordered. An old acknowledgement without `abstains` must not get a
     removed server promoted.
     """
@@ -670,7 +670,7 @@ def test_promotion_to_an_even_number_of_voters_is_rejected() -> None:
     assert voters_of(cluster[1]) == (1,)
 
 
-def test_leader_recounts_acks_after_a_voter_change_commits() -> None:
+def test_pending_command_commits_as_soon_as_the_voter_change_commits() -> None:
     """A majority of the new set already holds the next command, so it must commit without another
     acknowledgement.
     """
@@ -697,7 +697,7 @@ def test_leader_recounts_acks_after_a_voter_change_commits() -> None:
 # --- races ------------------------------------------------------------------------------------
 
 
-def test_sole_voter_crashes_before_its_voter_change_is_durable() -> None:
+def test_cluster_recovers_if_the_only_voter_crashes_during_a_voter_change() -> None:
     """The two new voters may hold the three-voter set, although the leader that appended it never
     stored it.
     """
@@ -740,7 +740,7 @@ def test_voter_swap_racing_a_leader_change_converges(seed: int) -> None:
         assert server.node.election_adapter.members == server.node.voters
 
 
-def test_shrunk_cluster_survives_losing_removed_servers_and_leader() -> None:
+def test_cluster_survives_a_leader_crash_right_after_shrinking() -> None:
     cluster = running_cluster(5, 0)
     cluster[1].change_vote(7, 5, votes=False)
     assert cluster.run(2_000, lambda: voters_of(cluster[3]) == (1, 2, 3))
@@ -757,7 +757,7 @@ def test_shrunk_cluster_survives_losing_removed_servers_and_leader() -> None:
     assert voters_of(cluster[2]) == (1, 2, 3)
 
 
-def test_failover_succeeds_with_a_voter_unaware_of_its_promotion() -> None:
+def test_failover_works_even_if_a_new_voter_missed_its_promotion() -> None:
     """Servers 1, 2 and 4 commit the change. After 1 and 4 crash, server 2 needs 3 and 5, which have
     never seen it.
     """

@@ -143,7 +143,7 @@ def test_learners_that_crash_during_a_leader_stall_are_not_promoted(stood_ms: in
 # --- reads must not delay other work ----------------------------------------------------------
 
 
-def test_removed_server_is_dropped_after_stopping_despite_constant_reads() -> None:
+def test_leader_forgets_a_removed_server_even_under_constant_reads() -> None:
     cluster = running_cluster(5, 0)
     cluster[1].change_vote(7, 5, votes=False)
     assert cluster.run(5_000, lambda: 7 in cluster[1].responses)

@@ -51,7 +51,7 @@ def test_server_with_a_different_name_is_not_a_replacement(name: str) -> None:
     assert cluster[1].node.voters == (1, 2, 3)
 
 
-def test_earlier_learner_with_the_same_name_is_not_a_replacement() -> None:
+def test_existing_learner_does_not_replace_a_voter_with_the_same_name() -> None:
     cluster = CoreCluster(3, learners=1, timing=evolve(SLOW_TO_EVICT, promote_after_us=0))
     cluster[4].node.server_name = "s3"
     cluster.elect(1)
@@ -63,7 +63,7 @@ def test_earlier_learner_with_the_same_name_is_not_a_replacement() -> None:
 
 
 @pytest.mark.parametrize("down_ms", [1_500, 5_000])
-def test_restarting_leader_keeps_its_vote_despite_a_duplicate_name(down_ms: int) -> None:
+def test_restarted_leader_keeps_its_vote_if_a_learner_has_the_same_name(down_ms: int) -> None:
     """The next leader has had no response from the old leader, and only then meets a learner with
     the same name.
     """

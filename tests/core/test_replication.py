@@ -156,7 +156,7 @@ def test_missed_commit_reaches_a_follower_in_an_idle_cluster() -> None:
     assert cluster.run(1_500, lambda: cluster[3].applied == leader.applied)
 
 
-def test_late_mismatches_do_not_cause_duplicate_sends() -> None:
+def test_leader_does_not_resend_entries_after_an_outdated_mismatch_reply() -> None:
     """Each mismatch responds to an `Append` that was sent before the missing entries."""
     mine = log_of(THREE, *[(1, 1)] * 100)
     cluster = CoreCluster(
@@ -178,7 +178,7 @@ def test_late_mismatches_do_not_cause_duplicate_sends() -> None:
     )
 
 
-def test_follower_with_a_conflicting_history_is_not_probed_in_a_loop() -> None:
+def test_leader_does_not_endlessly_probe_a_follower_with_a_conflicting_log() -> None:
     """The follower has committed a different entry at that index, so no further probe can help."""
     cluster = CoreCluster()
     leader = cluster.elect(1)
@@ -209,7 +209,7 @@ def test_late_mismatch_does_not_disturb_a_catch_up() -> None:
     assert len(cluster.messages(Append, to=3)) == sent
 
 
-def test_follower_returns_submitted_commands_as_not_appended() -> None:
+def test_follower_rejects_submitted_commands() -> None:
     cluster = CoreCluster()
     cluster.elect(1)
     cluster.settle()
@@ -233,7 +233,7 @@ def test_mismatches_from_unknown_peers_or_other_ballots_are_ignored() -> None:
     assert len(cluster.messages(Append)) == sent + 1
 
 
-def test_server_reports_that_it_does_not_hold_a_pulled_log() -> None:
+def test_server_says_so_if_it_lacks_the_requested_entries() -> None:
     cluster = CoreCluster()
     cluster[2].turn(events.Received(A, Pull(ONE, ORIGIN, 40, ONE)))
     cluster[2].turn(events.Received(A, Pull(ONE, ORIGIN, 1, ONE)))

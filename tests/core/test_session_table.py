@@ -89,7 +89,7 @@ def test_acknowledged_results_are_dropped(driver: Driver) -> None:
     assert driver.send(session, 4) is Skip.DUPLICATE
 
 
-def test_session_window_bounds_the_number_of_results(driver: Driver) -> None:
+def test_session_keeps_a_limited_number_of_results(driver: Driver) -> None:
     session = driver.open(1)
     for number in range(1, 11):
         driver.send(session, number, result=b"x")
@@ -97,7 +97,7 @@ def test_session_window_bounds_the_number_of_results(driver: Driver) -> None:
     assert kept == [7, 8, 9, 10]
 
 
-def test_short_result_is_recorded_beyond_the_byte_limit(driver: Driver) -> None:
+def test_result_is_shortened_if_it_would_exceed_the_byte_limit(driver: Driver) -> None:
     session = driver.open(1)
     driver.send(session, 1, result=b"x" * 15)
     driver.send(session, 2, result=b"y" * 6)
@@ -153,7 +153,7 @@ def test_due_us_is_the_time_of_the_next_possible_expiry(driver: Driver) -> None:
     assert len(table) == 1
 
 
-def test_eviction_order_is_kept_across_take_changed(driver: Driver) -> None:
+def test_collecting_changed_sessions_does_not_affect_the_eviction_order(driver: Driver) -> None:
     one, two, three = (driver.open(nonce) for nonce in (1, 2, 3))
     for session in (one, one, two, one):
         driver.send(session, 1)
@@ -221,7 +221,7 @@ STEPS = st.lists(
 
 @settings(max_examples=60)
 @given(STEPS, st.integers(0, 40))
-def test_table_behaves_the_same_after_being_saved_and_loaded(
+def test_session_table_behaves_the_same_after_a_reload(
     steps: list[tuple[Any, ...]], cut: int
 ) -> None:
     kept, reread = Driver(), Driver()

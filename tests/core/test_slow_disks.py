@@ -105,7 +105,7 @@ def test_leader_with_the_only_slow_disk_steps_down(sync_ms: int) -> None:
 
 
 @SLOW
-def test_slow_leader_stays_if_the_others_cannot_do_better(sync_ms: int) -> None:
+def test_slow_leader_does_not_step_down_if_a_follower_is_just_as_slow(sync_ms: int) -> None:
     """Without the leader, a quorum needs both followers, and one of them is just as slow."""
     cluster = CoreCluster()
     leader = cluster.elect(1)
@@ -134,7 +134,7 @@ def test_write_queued_after_another_write_does_not_count_as_slow() -> None:
 
 
 @SLOW
-def test_nominee_gets_time_to_persist_its_own_promise(sync_ms: int) -> None:
+def test_other_servers_wait_while_the_nominee_writes_its_promise(sync_ms: int) -> None:
     """The other servers learn of the campaign only once that promise is durable, and must not
     compete before then.
     """
@@ -180,7 +180,7 @@ def with_a_later_promise(cluster: CoreCluster, leader: Server) -> Server:
 
 
 @SLOW
-def test_new_leader_serves_before_preparing_above_a_higher_promise(sync_ms: int) -> None:
+def test_new_leader_serves_clients_before_starting_a_higher_ballot(sync_ms: int) -> None:
     """Preparing again takes two writes, during which no client is served."""
     cluster = CoreCluster(sync_us=sync_ms * MS)
     assert cluster.run(1_500 + 5 * sync_ms, lambda: cluster.leader is not None)
@@ -195,7 +195,7 @@ def test_new_leader_serves_before_preparing_above_a_higher_promise(sync_ms: int)
 
 
 @SLOW
-def test_leader_prepares_a_new_ballot_at_once_if_needed_for_a_quorum(sync_ms: int) -> None:
+def test_leader_starts_a_new_ballot_at_once_if_it_lacks_a_quorum(sync_ms: int) -> None:
     cluster = CoreCluster(sync_us=sync_ms * MS)
     cluster[3].crash()
     assert cluster.run(5_000 + 5 * sync_ms, lambda: cluster.leader is not None)
@@ -275,7 +275,7 @@ def test_hung_disks_end_the_leadership_within_a_bound(count: int) -> None:
     assert cluster.run(10 * TIMING.disk_stall_us // MS + 100, lambda: not leader.leads)
 
 
-def test_slowest_us_follows_recent_write_durations() -> None:
+def test_disk_speed_estimate_is_based_on_recent_writes() -> None:
     """Two slow writes raise the estimate. A single slow write or a hung write does not."""
     durability = Durability(0, hung_us=10_000 * MS)
     lasted_ms = [5, 1_200, 10, 1_300, *[10] * 7, 60_000, 60_000]

@@ -94,7 +94,7 @@ def test_tick_appends_nothing_after_dissolution() -> None:
     assert cluster.run(2_000, lambda: is_over(cluster, 1, 2, 3))
 
 
-def test_noop_is_appended_only_by_a_leader_with_nothing_to_commit() -> None:
+def test_leader_appends_a_noop_only_if_no_entry_is_pending() -> None:
     cluster, leader = settled()
     assert appended(cluster[2], events.AppendNoop()) == []
     (entry,) = appended(leader, events.AppendNoop())

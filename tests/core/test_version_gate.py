@@ -229,7 +229,7 @@ def test_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
     assert not leader.node.protocol_confirmed
 
 
-def test_holdouts_distinguish_unknown_from_old_protocols() -> None:
+def test_leader_distinguishes_an_unknown_protocol_version_from_an_old_one() -> None:
     cluster = CoreCluster()
     cluster[3].crash()
     leader = cluster.elect(1)
@@ -248,14 +248,14 @@ def test_protocol_of_a_client_is_ignored() -> None:
     assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
 
 
-def test_protocol_table_evicts_the_non_voter_that_was_silent_longest() -> None:
+def test_full_protocol_table_evicts_the_least_recently_seen_learner() -> None:
     protocols = Protocols(2)
     for server in (A, B, C):
         protocols.note(server, ReportedVersion(3, "name", at=server), voters=(A,))
     assert list(protocols.heard) == [A, C]
 
 
-def test_beacon_without_a_handshake_can_only_lower_a_protocol() -> None:
+def test_unverified_beacon_cannot_raise_the_recorded_protocol_version() -> None:
     server = CoreCluster()[1]
     server.step(events.ProtocolReported(C, 2))
     for stated, remembered in ((3, 2), (1, 1)):

@@ -53,7 +53,7 @@ def start_election(election: Bully, now: int = 0) -> int:
     return number.number
 
 
-def test_bully_calls_all_higher_ids_except_the_suspected_leader() -> None:
+def test_bully_election_contacts_all_higher_ids_except_the_failed_leader() -> None:
     calls = sent(list(bully(2).on_suspect(NodeId(5), 0)))
     assert [to for to, _ in calls] == [3, 4]
 
@@ -107,7 +107,7 @@ def test_bully_timeout_doubles_each_round_up_to_a_limit() -> None:
 
 
 @pytest.mark.parametrize("source", [1, 2, 9])
-def test_answer_counts_only_from_a_higher_member(source: int) -> None:
+def test_answer_is_ignored_unless_it_comes_from_a_member_with_a_higher_id(source: int) -> None:
     election = bully(2)
     receive(election, source, Answer(start_election(election)), 10)
     assert election.phase is Phase.ASKING
@@ -136,12 +136,12 @@ def test_call_from_a_higher_id_is_ignored() -> None:
     assert receive(bully(3), 4, ElectionCall(7), 10) == []
 
 
-def test_leader_answers_a_call_with_coordinator() -> None:
+def test_leader_replies_to_an_election_message_by_announcing_itself() -> None:
     assert sent(receive(bully(5), 2, ElectionCall(7), 10)) == [(2, Coordinator())]
     assert bully(5).deadline() is None
 
 
-def test_winner_repeats_its_announcement_when_called() -> None:
+def test_winner_announces_itself_again_after_an_election_message() -> None:
     election = bully(4)
     list(election.on_suspect(NodeId(5), 0))
     assert sent(receive(election, 2, ElectionCall(7), 10)) == [(2, Answer(7)), (2, Coordinator())]
@@ -211,7 +211,7 @@ def test_bully_message_sequence_matches_the_paper() -> None:
     ]
 
 
-def test_bully_nominates_itself_again_once_it_suspects_the_leader() -> None:
+def test_bully_winner_nominates_itself_again_when_the_leader_fails() -> None:
     """A lower id may suspect the leader first, and the core ignores a nomination while it still has
     a leader.
     """

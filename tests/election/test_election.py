@@ -112,7 +112,7 @@ def test_crash_during_an_election_costs_only_a_round(factory: ElectionFactory) -
 
 
 @each_election
-def test_nominee_that_never_leads_is_renominated_at_a_bounded_rate(
+def test_repeated_nominations_are_rate_limited_if_no_leader_emerges(
     factory: ElectionFactory,
 ) -> None:
     net = electorate(factory, 5)

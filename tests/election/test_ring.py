@@ -122,7 +122,7 @@ def test_duplicate_token_is_acknowledged_but_not_forwarded() -> None:
     assert sent(receive(election, 2, token, 1)) == [(2, Ack(77, 1))]
 
 
-def test_lower_candidates_are_dropped_and_higher_ones_forwarded() -> None:
+def test_ring_forwards_only_tokens_with_a_higher_candidate_id() -> None:
     election = ring(3)
     ((to, token),) = forwarded(receive(election, 2, Token(1, 2, 0, 1), 0))
     assert (to, token.candidate, token.hops) == (4, 3, 0)
@@ -131,13 +131,13 @@ def test_lower_candidates_are_dropped_and_higher_ones_forwarded() -> None:
     assert (to, token.candidate, token.hops) == (4, 4, 3)
 
 
-def test_old_token_is_dropped_and_acked_with_the_current_number() -> None:
+def test_token_from_an_old_election_is_acknowledged_but_not_forwarded() -> None:
     election = ring(3)
     receive(election, 2, Token(9, 2, 0, 1), 0)
     assert sent(receive(election, 1, Token(8, 1, 0, 5), 1)) == [(1, Ack(5, 9))]
 
 
-def test_server_with_a_stale_number_restarts_after_a_random_delay() -> None:
+def test_outdated_election_is_restarted_after_a_random_delay() -> None:
     election = ring(2)
     token = start(election)
     assert receive(election, 3, Ack(token.serial, 40), 10) == []
@@ -158,7 +158,7 @@ def test_implausibly_high_election_number_is_ignored(number: int) -> None:
     assert election._number == token.number
 
 
-def test_only_the_ack_of_the_current_hop_counts() -> None:
+def test_ring_ignores_acks_for_other_messages() -> None:
     election = ring(2)
     token = start(election)
     receive(election, 4, Ack(token.serial, 1), 1)
@@ -168,7 +168,7 @@ def test_only_the_ack_of_the_current_hop_counts() -> None:
     assert election.deadline() != ANSWER_US // 3
 
 
-def test_token_of_a_crashed_candidate_circulates_only_once() -> None:
+def test_token_stops_circulating_if_its_candidate_has_crashed() -> None:
     """Server 5 crashes while its id is circulating. No server forwards the same id twice."""
     net = ElectionHarness(Ring, 5, delays_us=range(1, 2), insistent=False)
     net.suspect([5], None)
@@ -194,7 +194,7 @@ def test_token_for_a_non_member_is_acknowledged_and_dropped() -> None:
     assert election.phase is Phase.IDLE
 
 
-def test_elected_message_is_forwarded_and_makes_the_server_wait() -> None:
+def test_server_forwards_the_election_result_and_waits_for_the_winner() -> None:
     election = ring(3)
     ((to, elected),) = forwarded(receive(election, 2, Elected(1, 4, 1, 1), 0))
     assert (to, elected.candidate, elected.hops) == (4, 4, 2)

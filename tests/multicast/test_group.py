@@ -345,7 +345,7 @@ class FanoutPeer(Fanout):
         return [] if body[:1] == MARK else [Deliver(source, body)]
 
 
-def test_group_interoperates_with_fanout() -> None:
+def test_group_and_fanout_strategies_work_together() -> None:
     """Both strategies are in use while a cluster switches between them."""
     net = Net(5)
     net.machines[NodeId(3)] = FanoutPeer()
@@ -375,7 +375,7 @@ def test_message_is_not_delivered_to_peers_outside_the_audience() -> None:
     net.check_complete()
 
 
-def test_peer_with_a_reset_link_ignores_the_stream_of_the_others() -> None:
+def test_peer_ignores_the_multicast_stream_after_its_link_is_reset() -> None:
     net = Net(4)
     net.settle()
     net.send(1, b"before")
@@ -489,7 +489,7 @@ def test_ack_for_segments_that_were_never_sent_is_ignored() -> None:
         assert net.call(1, lambda each: each.on_message(NodeId(2), body, net.now)) == answers  # noqa: B023
 
 
-def test_receiver_skips_a_segment_that_the_core_has_acknowledged() -> None:
+def test_receiver_skips_a_lost_segment_if_the_entry_arrived_another_way() -> None:
     """An entry can reach a server by another path. The sender then discards the segment and cannot
     retransmit it.
     """

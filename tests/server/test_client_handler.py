@@ -225,7 +225,7 @@ def test_retry_gets_no_reply_if_its_result_was_discarded() -> None:
     assert harness.submitted() == []
 
 
-def test_invalid_command_is_rejected_and_its_number_stays_free() -> None:
+def test_invalid_command_does_not_use_up_its_sequence_number() -> None:
     harness = HandlerHarness()
     harness.ask(1, body=b"nonsense")
     harness.ask(2)
@@ -258,14 +258,14 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
     assert harness.numbers() == []
 
 
-def test_command_of_an_enabled_protocol_is_accepted_despite_a_silent_server() -> None:
+def test_command_is_accepted_once_its_protocol_is_enabled() -> None:
     harness = HandlerHarness()
     harness.machine.cluster_settings = ClusterSettings(2)
     harness.ask(1, body=b"new")
     assert harness.numbers() == [1]
 
 
-def test_forwarded_command_that_uses_a_dropped_key_is_denied() -> None:
+def test_forwarded_command_is_denied_if_its_key_was_dropped() -> None:
     """The follower that forwarded the command may not have applied the drop yet."""
     harness = HandlerHarness()
     harness.machine.dropped_keys = (b"gone",)
@@ -352,7 +352,7 @@ def test_nothing_is_forwarded_without_a_leader(situation: LeadershipView) -> Non
     assert isinstance(message, RequestNotAppended)
 
 
-def test_new_leader_does_not_reject_an_attempt_it_forwarded() -> None:
+def test_new_leader_does_not_reject_a_command_that_it_forwarded_earlier() -> None:
     """The attempt may still reach the former leader, which could be elected again."""
     harness = HandlerHarness(situation=FOLLOWING)
     harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
@@ -373,7 +373,7 @@ def test_command_over_pending_limit_is_rejected() -> None:
     assert harness.replies() == [], "command 2 is already in flight"
 
 
-def test_submitted_but_not_appended_command_is_rejected() -> None:
+def test_command_is_rejected_if_it_could_not_be_appended() -> None:
     harness = HandlerHarness()
     harness.ask(1)
     harness.ask(2)
@@ -386,7 +386,7 @@ def test_submitted_but_not_appended_command_is_rejected() -> None:
     assert harness.replies() == [], "once"
 
 
-def test_command_appended_by_deposed_leader_may_still_commit() -> None:
+def test_command_may_still_commit_after_its_leader_is_deposed() -> None:
     """`RequestNotAppended` would be wrong here, because the next leader may have the entry."""
     harness = HandlerHarness()
     harness.ask(1)
@@ -398,7 +398,7 @@ def test_command_appended_by_deposed_leader_may_still_commit() -> None:
     assert harness.replies() == [Reply(harness.session, 1, b"1 done")]
 
 
-def test_retry_is_redirected_while_first_attempt_is_in_doubt() -> None:
+def test_deposed_leader_redirects_the_retry_of_a_pending_command() -> None:
     harness = HandlerHarness()
     harness.ask(1)
     commands = harness.submitted()
@@ -409,7 +409,7 @@ def test_retry_is_redirected_while_first_attempt_is_in_doubt() -> None:
     assert harness.replies() == [Reply(harness.session, 1, b"1 done")]
 
 
-def test_reelected_leader_rejects_commands_that_did_not_survive() -> None:
+def test_reelected_leader_rejects_commands_that_were_lost_from_the_log() -> None:
     harness = HandlerHarness()
     harness.ask(1)
     harness.client_handler.on_open(TILL, OpenSession(8, "till", 1))
@@ -434,7 +434,7 @@ def test_only_the_log_declares_a_session_expired() -> None:
     assert harness.replies() == [harness.not_appended(7, 1, "session_expired")]
 
 
-def test_command_that_fills_a_gap_in_a_new_session_is_accepted() -> None:
+def test_new_session_accepts_a_missing_command_that_arrives_late() -> None:
     """If the handler assumed that the number was already logged, the session would stall
     forever.
     """
@@ -463,7 +463,7 @@ def test_session_is_opened_once_per_nonce() -> None:
     assert harness.submitted() == []
 
 
-def test_deposed_leader_redirects_a_retried_request_to_open_a_session() -> None:
+def test_deposed_leader_redirects_a_client_that_is_opening_a_session() -> None:
     """Without a response, the client would wait until its timeout."""
     harness = HandlerHarness()
     harness.client_handler.on_open(TILL, OpenSession(8, "till", 1))

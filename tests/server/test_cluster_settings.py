@@ -82,7 +82,7 @@ def test_settings_are_not_final_while_a_newer_protocol_is_possible() -> None:
     assert proposer.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
 
 
-def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
+def test_relay_drops_a_key_only_after_the_cluster_settings_allow_it() -> None:
     relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
     proposer, machine = SettingsProposer(relay, Limits()), Mock(cluster_settings=ClusterSettings(2))
     drop = KeyDrop(b"gone")
@@ -92,7 +92,7 @@ def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
     assert proposer.prepend_settings([drop, OPEN], machine) == [ClusterSettings(3), drop, OPEN]
 
 
-def test_leader_omits_key_drop_after_version_gate_closes() -> None:
+def test_leader_does_not_drop_a_key_while_a_server_is_too_old() -> None:
     proposer = SettingsProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
     assert proposer.prepend_settings(
         [KeyDrop(b"gone"), OPEN], Mock(cluster_settings=ClusterSettings(2))
@@ -128,7 +128,7 @@ def test_settings_entry_precedes_first_command() -> None:
     assert server.engine.machine.cluster_settings == ClusterSettings(3)
 
 
-def test_failed_settings_append_sends_no_reply() -> None:
+def test_no_reply_is_sent_if_cluster_settings_cannot_be_appended() -> None:
     server = start(new_network(), 1, log_of(9, 1, has_client_data=False))
     server.engine.client_handler.on_not_appended([ClusterSettings(2), CloseSession(5)], "no_leader")
     assert server.engine.client_handler.take_messages() == []
@@ -185,7 +185,7 @@ def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) ->
 
 
 @pytest.mark.parametrize(("protocol", "fields"), [(1, 6), (2, 6), (3, 9)])
-def test_history_response_has_only_the_fields_that_the_client_knows(
+def test_history_response_omits_fields_that_an_older_client_does_not_know(
     machine: StateMachine, protocol: int, fields: int
 ) -> None:
     """Released clients reject a response with extra fields, which would end their watches."""

@@ -39,7 +39,7 @@ def monitor(cluster: VirtualCluster, server: Server, seconds: int) -> int:
     return server.engine.control.commits.stalled_us // 1_000_000
 
 
-def test_commit_check_commits_an_entry_and_changes_nothing_else() -> None:
+def test_commit_check_only_adds_one_log_entry() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     before = status(leader)
@@ -49,7 +49,9 @@ def test_commit_check_commits_an_entry_and_changes_nothing_else() -> None:
     assert not leader.engine.node.has_client_data, "an unused cluster can still dissolve"
 
 
-def test_commit_check_fails_while_only_heartbeats_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commit_check_fails_if_heartbeats_arrive_but_entries_do_not(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     drop_appends(monkeypatch)
@@ -60,7 +62,7 @@ def test_commit_check_fails_while_only_heartbeats_arrive(monkeypatch: pytest.Mon
 
 
 @pytest.mark.parametrize("leader_is_old", [False, True])
-def test_follower_runs_commit_check_for_client_cut_off_from_leader(
+def test_commit_check_works_through_a_follower(
     leader_is_old: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = VirtualCluster(3)

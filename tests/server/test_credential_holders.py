@@ -80,7 +80,7 @@ def asked_by_the_till(message: Message) -> tuple[Server, list[Message]]:
     return server, sent
 
 
-def test_revoked_watcher_is_denied_after_its_client_is_forgotten() -> None:
+def test_revocation_ends_a_watch_even_if_the_client_was_dropped_as_idle() -> None:
     server, sent = asked_by_the_till(
         Query(1, False, 0, query_builders.history((0, 0), 9).encode(), 9)
     )

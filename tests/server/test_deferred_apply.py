@@ -68,7 +68,7 @@ def test_deferred_entry_is_applied_on_time_without_traffic(
     assert follower.machine.position.index == applier.commit
 
 
-def test_status_of_deferring_follower_shows_its_lag(cluster: VirtualCluster) -> None:
+def test_status_shows_that_a_follower_has_unapplied_entries(cluster: VirtualCluster) -> None:
     follower = lagging_follower(cluster)
     shown = status(follower)
     assert shown.applied == follower.machine.position.index < shown.commit
@@ -87,7 +87,7 @@ def test_read_waits_for_lagging_store(cluster: VirtualCluster) -> None:
     assert seen == [cluster.leader.machine.seq]
 
 
-def test_new_leader_does_not_serve_while_its_store_lags(cluster: VirtualCluster) -> None:
+def test_new_leader_serves_only_after_its_store_has_caught_up(cluster: VirtualCluster) -> None:
     follower, leader = lagging_follower(cluster), cluster.leader
     with frozen_store(follower):
         leader.engine.transfer(follower.id, cluster.now)
@@ -112,7 +112,9 @@ def test_follower_defers_applying_only_if_it_is_caught_up_and_has_a_leader(
     assert not would_defer(cluster, behind)
 
 
-def test_follower_does_not_defer_while_serving_a_client(cluster: VirtualCluster) -> None:
+def test_follower_applies_entries_immediately_while_serving_a_client(
+    cluster: VirtualCluster,
+) -> None:
     home, other = followers(cluster)
     cluster.partition([cluster.till], [cluster.leader, other])
     call = cluster.till.submit(calls.ship({"mug": 1}))
@@ -126,7 +128,9 @@ def test_follower_does_not_defer_while_serving_a_client(cluster: VirtualCluster)
     assert would_defer(cluster, home)
 
 
-def test_follower_does_not_defer_while_a_barrier_waits(cluster: VirtualCluster) -> None:
+def test_follower_applies_entries_immediately_during_a_read_barrier(
+    cluster: VirtualCluster,
+) -> None:
     follower, passed = followers(cluster)[0], []
     follower.engine.client_handler.reads.after_barrier(None, 0, lambda: passed.append(True))
     follower.wake()

@@ -118,7 +118,7 @@ def test_two_clusters_with_client_data_never_dissolve(network: VirtualNetwork) -
 
 
 @pytest.mark.parametrize("has_client_data", [False, True])
-def test_clusters_notice_each_other_with_one_way_discovery(
+def test_clusters_find_each_other_even_if_only_one_receives_broadcasts(
     network: VirtualNetwork, has_client_data: bool
 ) -> None:
     """For example, only one of the two was configured with static addresses."""
@@ -372,6 +372,6 @@ def test_store_with_client_data_is_never_archived(network: VirtualNetwork) -> No
         outsider.say(straggler, ClusterDissolved("shop", 88, 77))
         assert verdict(straggler) is None
     network.run(SECOND_US)
-    alarms = straggler.logged("is reported as dissolved")
+    alarms = straggler.logged("has dissolved, but this server holds client data")
     assert len(alarms) == 2, "logged once a minute"
     assert f"{88:016x}" in alarms[0]

@@ -75,7 +75,7 @@ def test_newer_duplicate_stops_and_the_older_one_logs_an_error(boots: tuple[int,
     assert "\n" not in str(refusal)
     ((text, level),) = elder.logged
     assert text.startswith("another process at 10.0.0.2:4747 has this server's identity")
-    assert "it started later and will stop, and this process keeps running" in text
+    assert "The other process started later and will stop. This process keeps running" in text
     assert level == "error"
     assert not younger.logged
 
@@ -89,7 +89,7 @@ def test_starting_process_yields_to_running_duplicate(boots: tuple[int, int]) ->
     assert not running.stops
 
 
-def test_duplicate_with_higher_boot_number_stops_if_both_are_starting() -> None:
+def test_process_with_the_higher_boot_number_stops_if_both_are_starting() -> None:
     low, high = Process(1, since=None), Process(2, since=None)
     both_ask(low, high, SECOND)
     assert high.stops
@@ -160,7 +160,7 @@ def test_probe_for_another_id_is_ignored() -> None:
     assert process.duplicates.on_identity_probe(IdentityProbe(NODE + 1, 7, 2), THERE, SECOND) == []
 
 
-def test_probe_gets_a_reply_and_a_counter_probe() -> None:
+def test_process_answers_a_probe_and_sends_a_probe_of_its_own() -> None:
     """The counter-probe lets both processes detect the duplicate."""
     process = Process(1, since=SECOND)
     answer, probe = process.duplicates.on_identity_probe(
@@ -181,7 +181,7 @@ def test_probes_are_rate_limited_per_address() -> None:
     assert process.duplicates.on_own_id_seen(THERE, SECOND + pause_us) is not None
 
 
-def test_every_reply_includes_a_probe_until_one_is_answered() -> None:
+def test_process_keeps_probing_its_duplicate_until_it_gets_an_answer() -> None:
     """The losing process exits on the first reply that it receives, which could be any of them."""
     elder, younger = Process(1, since=0), Process(2, since=None)
     now, pause_us = SECOND, Timing().notice_us

@@ -8,7 +8,7 @@ from distinv.api import calls
 from distinv.core.clocks import SETTLED_US
 
 
-def test_reservation_expires_in_idle_cluster_after_clocks_are_set_back() -> None:
+def test_reservation_still_expires_after_the_clocks_are_set_back() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()

@@ -56,7 +56,7 @@ def test_forwarded_command_gets_exactly_one_reply(
 
 
 @pytest.mark.parametrize("kind", ["gap", "dropped"])
-def test_in_flight_attempt_is_not_reported_as_rejected(kind: str) -> None:
+def test_forwarded_command_is_not_rejected_while_it_may_still_arrive(kind: str) -> None:
     """The log holds another attempt that had no effect, but this attempt may still arrive."""
     forwarder = Forwarder(Limits())
     forwarder.pass_on(TILL, request(1))

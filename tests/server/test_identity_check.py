@@ -174,7 +174,7 @@ def test_only_one_of_two_simultaneous_copies_starts(
     assert len(low.logged) == 1
 
 
-def test_later_copy_yields_regardless_of_boot_number(
+def test_second_process_with_the_same_id_stops_regardless_of_boot_number(
     network: VirtualNetwork,
 ) -> None:
     first = CheckingProcess(network, 1, boot=9)
@@ -234,7 +234,7 @@ def test_replay_of_earlier_run_does_not_stop_a_server(network: VirtualNetwork) -
     assert not again.logged("identity")
 
 
-def test_credential_holder_cannot_block_server_startup(network: VirtualNetwork) -> None:
+def test_client_cannot_block_startup_by_claiming_the_server_id(network: VirtualNetwork) -> None:
     """The client claims the server's id."""
     process = CheckingProcess(network, 1, boot=7)
     check = process.check

@@ -55,7 +55,7 @@ def test_new_leader_expires_reservations_due_during_failover() -> None:
     cluster.until(lambda: all(state_on(server, number) == "expired" for server in others))
 
 
-def test_leader_without_majority_appends_its_tick_once() -> None:
+def test_isolated_leader_appends_only_one_entry_for_an_expiry() -> None:
     """The leader cannot know yet that it is isolated."""
     cluster = VirtualCluster(3)
     leader = cluster.settle()

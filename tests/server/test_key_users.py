@@ -48,7 +48,7 @@ def test_offline_key_user_is_remembered() -> None:
     )
 
 
-def test_remembered_key_users_are_bounded(monkeypatch: Any) -> None:
+def test_server_remembers_a_limited_number_of_key_users(monkeypatch: Any) -> None:
     monkeypatch.setattr(key_users, "_REMEMBERED_MAX", 3)
     monkeypatch.setattr(key_users, "_NAMED_MAX", 2)
     clients = {peer: peer * SECOND for peer in range(1, 6)}

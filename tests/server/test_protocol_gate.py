@@ -130,7 +130,7 @@ def test_downgraded_voter_blocks_new_operation(down: bool) -> None:
     assert agreed(cluster) < NEWEST
 
 
-def test_old_learner_blocks_new_operation_across_a_failover() -> None:
+def test_outdated_learner_still_blocks_new_operations_after_a_failover() -> None:
     cluster = settled(4)
     learner = cluster.servers[3]
     restart(cluster, learner, NEWEST - 1)
@@ -176,7 +176,9 @@ def test_replayed_beacon_does_not_hide_a_downgrade() -> None:
     assert agreed(cluster) == NEWEST - 1
 
 
-def test_new_operation_never_precedes_the_settings_entry(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_operation_is_logged_only_after_its_protocol_is_enabled(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """A learner closes the version gate in the same turn in which the operation arrives."""
     cluster = settled()
     old = follower(cluster)
@@ -213,7 +215,7 @@ def test_new_operation_is_accepted_in_a_session_from_before_the_upgrade() -> Non
     )
 
 
-def test_old_operation_does_not_lock_out_silently_downgraded_voter() -> None:
+def test_old_operation_does_not_enable_a_protocol_that_a_voter_may_lack() -> None:
     cluster = settled()
     old, leader = follower(cluster), cluster.leader
     successor = next(each for each in cluster.servers if each not in (old, leader))

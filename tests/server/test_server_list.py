@@ -143,7 +143,7 @@ def test_status_shows_time_without_quorum() -> None:
     assert [status(server).no_quorum_us for server in cluster.servers] == [0, 0, 0]
 
 
-def test_server_list_shows_peers_time_without_quorum() -> None:
+def test_server_list_shows_how_long_a_peer_has_had_no_quorum() -> None:
     """The deaf server's beacons reach the others, but it sends no acknowledgements."""
     cluster = VirtualCluster(3)
     leader = cluster.settle()

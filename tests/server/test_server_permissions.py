@@ -148,7 +148,7 @@ def test_only_the_owner_can_use_a_session() -> None:
     assert len(shop.client_handler.take_submissions()) == 1
 
 
-def test_request_in_a_not_yet_applied_session_must_be_retried() -> None:
+def test_client_must_retry_if_the_server_does_not_know_its_session_yet() -> None:
     """Its owner is not known yet. An expired session, by contrast, is left to the log."""
     shop = LeaderHarness()
     assert shop.ask(TILL, 99 << 12, 1, SHIP).reason == "overloaded"
@@ -212,7 +212,7 @@ def test_credential_expires_by_log_time() -> None:
 # --- revoked names ----------------------------------------------------------------------------
 
 
-def test_no_command_of_a_revoked_name_follows_its_revocation() -> None:
+def test_commands_are_denied_as_soon_as_a_revocation_is_submitted() -> None:
     shop = LeaderHarness()
     session = shop.open(TILL, 2)
     assert len(shop.ask(TILL, session, 1, SHIP)) == 1
@@ -260,7 +260,7 @@ def test_command_applied_before_revocation_still_gets_its_reply() -> None:
     assert isinstance(shop.ask(TILL, session, 1, SHIP), Reply)
 
 
-def test_opposite_revoke_and_allow_requests_are_serialized() -> None:
+def test_revoke_and_allow_for_the_same_name_run_one_at_a_time() -> None:
     """Otherwise a client could see its revocation confirmed just before it is undone."""
     shop = LeaderHarness()
     first = shop.admin_request(BOSS, "revoke", "till-7")
@@ -291,7 +291,7 @@ def test_older_client_gets_a_rejection_reason_it_knows() -> None:
         assert found.reason == reason
 
 
-def test_revocation_that_was_not_appended_blocks_no_client() -> None:
+def test_failed_revocation_does_not_block_the_client() -> None:
     shop = LeaderHarness()
     session = shop.open(TILL, 2)
     shop.admin_request(BOSS, "revoke", "till-7")
@@ -307,7 +307,7 @@ def test_revocation_that_was_not_appended_blocks_no_client() -> None:
     ("name", "words"),
     [
         ("", "name of the credential is required"),
-        ("x", "1 names are already revoked, which is the limit; change the cluster key"),
+        ("x", "1 names are already revoked, which is the limit. Change the cluster key"),
     ],
 )
 def test_invalid_revocation_is_rejected(name: str, words: str) -> None:
@@ -366,7 +366,7 @@ def test_read_permission_is_rechecked_before_the_response_is_sent(linearizable: 
     assert [message.reason for message in shop.replies()] == ["permission_denied"]
 
 
-def test_expired_credential_is_rechecked_after_client_is_forgotten() -> None:
+def test_pending_read_is_denied_if_the_credential_expires_meanwhile() -> None:
     shop = LeaderHarness()
     shop.connect(THIEF, Claims("reader", 1, expires_s=100))
     ask_ahead(shop, linearizable=True)
@@ -378,7 +378,7 @@ def test_expired_credential_is_rechecked_after_client_is_forgotten() -> None:
     assert [message.reason for message in shop.replies()] == ["permission_denied"]
 
 
-def test_other_client_cannot_close_a_session_being_opened() -> None:
+def test_client_cannot_close_a_session_that_another_client_is_opening() -> None:
     shop = LeaderHarness()
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.client_handler.on_open(BOSS, OpenSession(77, "boss", 1))
@@ -387,7 +387,7 @@ def test_other_client_cannot_close_a_session_being_opened() -> None:
     assert shop.machine.session_of_nonce(77) is not None
 
 
-def test_follower_leaves_revocation_check_to_the_leader() -> None:
+def test_follower_lets_the_leader_check_for_revoked_names() -> None:
     """The name has been allowed again, but this follower has not applied that yet."""
     shop = LeaderHarness()
     shop.apply(Revocation("till-7", True, ""))
@@ -423,7 +423,7 @@ def test_client_cannot_obtain_replies_by_guessing_the_next_session_id() -> None:
     assert shop.replies() == []
 
 
-def test_revoke_is_retried_while_a_server_is_about_to_state_its_protocol() -> None:
+def test_revocation_must_be_retried_until_all_protocol_versions_are_known() -> None:
     shop = LeaderHarness(protocol=1)
     waiting = LeadershipView(True, False, True, BOSS, None, holdouts=(Holdout("s3", 0, True),))
     assert shop.admin.on_request(BOSS, AdminRequest(5, "revoke", 0, name="till-7"), waiting) is None

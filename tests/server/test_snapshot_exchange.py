@@ -158,14 +158,16 @@ def test_snapshot_creation_is_rate_limited(sender: SenderHarness) -> None:
     assert [copy.closed for copy in sender.made] == [True] * (len(sender.made) - 1) + [False]
 
 
-def test_request_for_newer_snapshot_does_not_evict_one_in_use(sender: SenderHarness) -> None:
+def test_snapshot_in_use_is_kept_when_a_newer_snapshot_is_requested(sender: SenderHarness) -> None:
     assert sender.pull(LATER, SnapshotPull(b"", 0, 10), BERT) == SnapshotPart(None, 0, b"")
     part = sender.pull(LATER, receiver=ANNE)
     assert part is not None
     assert part.head == sender.made[0].head
 
 
-def test_receiver_ahead_of_the_store_triggers_no_snapshot(sender: SenderHarness) -> None:
+def test_no_snapshot_is_created_if_the_receiver_is_ahead_of_the_sender(
+    sender: SenderHarness,
+) -> None:
     rested = TIMING.snapshot_rest_us
     for above in (1_000, 1_001, 2**63 - 1):
         rested += LATER

@@ -27,7 +27,7 @@ def test_ack_covers_all_messages_up_to_its_index() -> None:
     ]
 
 
-def test_ack_from_another_ballot_covers_nothing() -> None:
+def test_ack_from_another_ballot_confirms_no_messages() -> None:
     """The same index may hold a different entry, because the log may have been truncated."""
     stability = Stability()
     assert count(stability, FIRST, 5) == 0

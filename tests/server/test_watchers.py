@@ -87,7 +87,7 @@ def test_long_poll_times_out_and_its_timeout_is_capped() -> None:
     assert answered(watchers, machine, PATIENCE) == [(BEN, 1)]
 
 
-def test_watcher_over_the_limit_is_not_held() -> None:
+def test_watcher_is_not_queued_when_the_queue_is_full() -> None:
     watchers = Watchers(TIMING, evolve(LIMITS, pending_reads=2))
     assert watchers.add(ANN, ask(1, after=0), 0)
     assert watchers.add(ANN, ask(2, after=0), 0)

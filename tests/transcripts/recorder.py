@@ -28,7 +28,7 @@ _REDUNDANT_PREFIXES = (
     "leading in ",
     "serving clients",
     "preparing term",
-    "pulling entries",
+    "fetching log entries",
     "dropped uncommitted",
     "transferring leadership to",
 )
@@ -159,7 +159,7 @@ class Recorder:
     def _record_log_lines(self, server: Server, seen: _Seen) -> None:
         for text in server.log_lines[seen.log_lines :]:
             if not text.startswith(_REDUNDANT_PREFIXES):
-                text = re.sub(r"election '\w+'", self._election, text)
+                text = re.sub(r"the '\w+' election", self._election, text)
                 named = re.sub(r"\bs(\d+)\b", lambda found: letter(int(found[1])), text)
                 self._say(server, f'logs "{named}"')
         seen.log_lines = len(server.log_lines)

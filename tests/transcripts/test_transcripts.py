@@ -164,7 +164,7 @@ def scenario() -> CoreScenario:
     return scenario
 
 
-def test_two_processes_leading_in_one_ballot_fail_the_leader_check(scenario: CoreScenario) -> None:
+def test_checker_detects_two_leaders_in_the_same_ballot(scenario: CoreScenario) -> None:
     act(scenario, "check one-leader-per-ballot")
     leader = scenario.cluster[1]
     leader.boot += 1
