@@ -45,4 +45,4 @@ async def test_rolled_back_follower_rejoins_as_a_new_server(
         async with running(kit.server(2)) as (server,):
             assert server.status().put_back_us, "the rollback time must survive a restart"
     assert (directory / f"outdated-{old:016x}" / "journal").is_dir()
-    assert any("its disk was rolled back" in line for line in caplog.messages)
+    assert any("its disk must have been rolled back" in line for line in caplog.messages)
