@@ -25,10 +25,10 @@ _READERS: tuple[ModuleType, ...] = (
     *(machine, driver, startup, identity_check),
     *(client_driver, client, backend),
 )
-"""Modules that read the time, all through the name `monotonic_us`.
+"""Modules that read the clock. Each of them does so through the name `monotonic_us`.
 
-`driver` also reads the wall clock, which timestamps log entries and so determines when reservations
-expire.
+The `driver` module also reads the wall clock. The wall clock provides the timestamps of log
+entries, which determine when reservations expire.
 """
 
 
@@ -53,7 +53,9 @@ def jumping_clock(backend: Literal["trio", "asyncio"] = "trio") -> tuple[str, di
 
 
 class _Patch:
-    """Nesting depth of `loop_time`, and the original clocks to restore."""
+    """State of `loop_time`: how deeply its calls are nested, and which clocks to restore on
+    exit.
+    """
 
     count: ClassVar[int] = 0
     originals: ClassVar[list[tuple[ModuleType, str, Callable[[], int]]]] = []

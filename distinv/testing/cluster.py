@@ -394,7 +394,9 @@ class MemoryCluster:
         """
         await self._until("a majority follows a leader", lambda: self._leader() is not None)
         leader = self._leader()
-        assert leader is not None, "no other task has run since the check"
+        assert leader is not None, (
+            "the leader cannot have changed, because no other task has run since the wait ended"
+        )
         return leader
 
     async def followers(self) -> list[MemoryServer]:

@@ -85,7 +85,9 @@ class ServerStatus:
     """The inventory digest at `seq`."""
     state_digest: str
     applied: int
-    """The log index of `state_digest`. `seq` and `digest` may be slightly older."""
+    """The log index at which `state_digest` was computed. The `seq` and `digest` fields may
+    describe a slightly earlier state.
+    """
     term: int
     voters: tuple[NodeId, ...]
     """Ids of the voters, as far as this server knows."""

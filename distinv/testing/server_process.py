@@ -81,7 +81,9 @@ class ServerProcess:
 
     @property
     def launched(self) -> bool:
-        """Whether the server was launched and this object has not stopped or killed it since."""
+        """Whether the server has been launched and not yet stopped or killed through this
+        object.
+        """
         return self._process is not None
 
     @property

@@ -65,7 +65,7 @@ class Server(Host):
         self.sync_us = 100
         """Time that a write takes to become durable."""
         self.skew_us = 0
-        """Error of the wall clock."""
+        """Offset of this host's wall clock from the true time."""
         self.lines: list[LogMessage] = []
         self.starts = 0
         self.storage = MemoryStorage()

@@ -26,7 +26,9 @@ EPOCH_US = 1_700_000_000_000_000
 """The wall clock's reading when virtual time is 0."""
 _PROBE_US = 400
 _OVERDUE_US = 20
-"""Delay of a turn whose deadline has already passed, which ensures that time advances."""
+"""Delay before a turn whose deadline has already passed. The delay ensures that virtual time
+advances.
+"""
 
 
 class EventQueue:
@@ -182,7 +184,9 @@ class Host(ABC):
 
     @property
     def alive(self) -> bool:
-        """Whether the host has neither stopped nor been replaced by another at its address."""
+        """Whether the host is still running. A host stops running when another host takes over its
+        address.
+        """
         return self.network.hosts.get(self.address) is self
 
     def stop(self) -> None:
@@ -196,7 +200,9 @@ class Host(ABC):
             network.send(self.address, destination, data)
         overdue = deadline is not None and deadline <= network.now
         self._overdue_turns = self._overdue_turns + 1 if overdue else 0
-        assert self._overdue_turns < 1_000, f"busy loop: the deadline of {self.address} is stuck"
+        assert self._overdue_turns < 1_000, (
+            f"busy loop: {self.address} keeps asking to be woken at a time that has already passed"
+        )
         if deadline is not None:
             self.wake(network.now + _OVERDUE_US if overdue else deadline)
 

@@ -82,7 +82,7 @@ class Scenario:
         self.net.run(duration_us)
 
 
-def test_false_claim_of_sent_data_causes_few_retransmit_requests() -> None:
+def test_peer_cannot_cause_a_flood_of_retransmit_requests_by_lying() -> None:
     """Regression: a 67-byte datagram caused 15,888 requests per second until the link closed."""
     a, b = map(VirtualNetwork().endpoint, (1, 2))
     now = 1
@@ -114,7 +114,7 @@ def test_follower_rejects_entry_with_undecodable_voter_set(payload: bytes) -> No
     node.check()
 
 
-def test_follower_survives_leader_replacing_entries_in_same_ballot() -> None:
+def test_follower_does_not_crash_if_the_leader_rewrites_its_own_entries() -> None:
     """Regression: the follower still counted the removed entries as verified."""
     scenario = Scenario(FOLLOWER)
     node, ballot = scenario.node, Ballot(scenario.node.promised.term + 1, scenario.voter.id)
@@ -128,7 +128,7 @@ def test_follower_survives_leader_replacing_entries_in_same_ballot() -> None:
     node.check()
 
 
-def test_pulled_entries_beyond_the_target_are_dropped() -> None:
+def test_candidate_ignores_entries_that_it_did_not_request() -> None:
     """Regression: a candidate raised IndexError if it pulled one entry and received the next."""
     scenario = Scenario(FOLLOWER)
     node = scenario.node
@@ -173,7 +173,7 @@ def test_applied_requests_are_no_longer_tracked_as_in_flight() -> None:
     assert not scenario.client_handler.in_log
 
 
-def test_end_session_requests_count_toward_pending_limit() -> None:
+def test_requests_to_end_a_session_count_toward_the_request_limit() -> None:
     scenario = Scenario(LEADER)
     for session in range(2_000):
         scenario.send(EndSession(10**6 + session), EndSession(10**6 + session))
@@ -202,7 +202,7 @@ def test_duplicate_cluster_names_do_not_flood_the_log_file() -> None:
     assert len(scenario.engine._lines) - lines <= scenario.net.config.limits.servers_max + 2
 
 
-def test_rejected_bootstrap_offers_are_bounded() -> None:
+def test_server_remembers_a_limited_number_of_rejected_bootstrap_offers() -> None:
     """Regression: the persisted list grew without limit if two of three voters always rejected."""
     scenario = Scenario(BLANK)
     ids = sorted((scenario.victim.id, scenario.stranger.id, scenario.voter.id))
@@ -226,7 +226,7 @@ def test_pending_read_index_requests_are_bounded() -> None:
     assert len(scenario.node.role._follower_reads) <= scenario.net.config.limits.pending_reads  # type: ignore[union-attr]
 
 
-def test_reads_with_unreachable_min_seq_expire_with_their_client() -> None:
+def test_reads_that_wait_forever_are_dropped_when_their_client_is_gone() -> None:
     """Regression: such reads filled the table permanently and blocked all `min_seq` reads."""
     scenario = Scenario(LEADER)
     for number in range(1_000):
@@ -385,7 +385,7 @@ def watched(*effects: Effect) -> list[Change | Progress]:
     return list(Watch(after=0).read(queries.History(1, 7, 0, (1, 0), (row,))))
 
 
-def test_leader_limits_its_term_jump_after_a_rejected_ballot() -> None:
+def test_rejected_ballot_cannot_make_the_leader_raise_its_term_too_far() -> None:
     """Regression: the leader jumped one term further than its followers would accept."""
     scenario = Scenario(LEADER)
     ballot = scenario.node.promised
@@ -394,7 +394,7 @@ def test_leader_limits_its_term_jump_after_a_rejected_ballot() -> None:
     assert scenario.node.promised.term == ballot.term + TERM_JUMP_MAX
 
 
-def test_term_jump_limit_applies_per_message_not_per_datagram() -> None:
+def test_term_increase_is_limited_separately_for_each_message_in_a_datagram() -> None:
     """Regression: the fuzzer reported two legal term increases in one datagram as a failure."""
     scenario = Scenario(FOLLOWER)
     term, last, voter = scenario.node.promised.term, scenario.node.log.last, scenario.voter

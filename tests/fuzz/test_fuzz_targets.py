@@ -181,7 +181,7 @@ def test_same_seed_gives_same_inputs_and_outcomes(name: str) -> None:
         ("follower", inbox._SNAPSHOT_MESSAGES, {"takers", "snapshot bytes"}),
     ],
 )
-def test_insider_inputs_reach_the_server_tables(
+def test_fuzzed_messages_from_a_trusted_peer_change_the_server_state(
     role: str, theme: tuple[type, ...], tables: set[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Try seeds until each table has been used. The rarest needs about 1,000 inputs."""
@@ -200,7 +200,7 @@ def test_insider_inputs_reach_the_server_tables(
     assert outcomes["taken"] > outcomes["dropped"]
 
 
-def test_outsider_datagrams_do_not_grow_memory() -> None:
+def test_datagrams_without_the_cluster_key_do_not_increase_memory_use() -> None:
     fuzz = Outsider(4)
     inputs = [fuzz.generate() for _ in range(3_000)]
     for data in inputs[:1_000]:

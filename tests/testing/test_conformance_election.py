@@ -316,7 +316,7 @@ def test_suite_fails_for_broken_election(
         getattr(ElectionSuite.of(factory)(), name)(**arguments)
 
 
-def test_every_suite_test_has_a_broken_plugin() -> None:
+def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:
     names = {name for name in dir(ElectionSuite) if name.startswith("test_")}
     rejecting = {name for name, _, _ in BROKEN_PLUGINS}
     assert names - rejecting == {"test_clusters_under_faults_are_safe_and_live"}, (
@@ -324,7 +324,7 @@ def test_every_suite_test_has_a_broken_plugin() -> None:
     )
 
 
-def test_suite_with_agrees_set_to_false_skips_only_the_agreement_check() -> None:
+def test_agreement_check_is_the_only_one_skipped_if_agrees_is_false() -> None:
     """An election that chooses at random may disagree, but must still nominate a server."""
     with pytest.raises(pytest.skip.Exception):
         ElectionSuite.of(NominatesItself, agrees=False)().test_without_faults_all_nominate_the_same(
@@ -350,7 +350,7 @@ def test_failure_message_includes_the_trace() -> None:
     with pytest.raises(AssertionError, match=r"different candidates: \[.*trace:") as raised:
         ElectionSuite.of(NominatesItself)().test_without_faults_all_nominate_the_same(3)
     assert "1 nominates 1" in str(raised.value)
-    assert "2 suspects 3" in str(raised.value)
+    assert "server 2 suspects that leader 3 has failed" in str(raised.value)
 
 
 def test_factory_can_be_a_function() -> None:

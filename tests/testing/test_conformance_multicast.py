@@ -227,7 +227,7 @@ def test_suite_fails_for_broken_multicast(name: str, factory: MulticastFactory) 
         getattr(MulticastSuite.of(factory)(), name)(**arguments)
 
 
-def test_every_suite_test_has_a_broken_plugin() -> None:
+def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:
     names = {name for name in dir(MulticastSuite) if name.startswith("test_")}
     rejecting = {name for name, _ in BROKEN_PLUGINS}
     assert names - rejecting == {"test_clusters_under_faults_are_safe_and_live"}

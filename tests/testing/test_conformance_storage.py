@@ -373,7 +373,7 @@ def test_suite_fails_for_broken_storage(
         raise AssertionError("the test was skipped instead of failing") from skipped
 
 
-def test_every_suite_test_has_a_broken_plugin() -> None:
+def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:
     names = {name for name in dir(StorageSuite) if name.startswith("test_")}
     assert names == {name for name, _, _ in BROKEN_PLUGINS}
 
@@ -384,6 +384,8 @@ def test_corruption_test_is_skipped_for_memory_storage(tmp_path: Path) -> None:
 
 
 def test_failure_message_names_the_flipped_bit(tmp_path: Path) -> None:
-    with pytest.raises(AssertionError, match=r"bit \d of byte \d+ of diary was flipped") as raised:
+    with pytest.raises(
+        AssertionError, match=r"flipped bit in diary \(byte \d+, bit \d\)"
+    ) as raised:
         StorageSuite.of(HidesCorruption)().test_a_flipped_bit_is_never_served(tmp_path)
     assert "entries" in str(raised.value)

@@ -360,6 +360,6 @@ async def test_suite_fails_for_broken_transport(
         await KeepsPort.kept.pop().aclose()
 
 
-def test_every_suite_test_has_a_broken_plugin() -> None:
+def test_each_conformance_test_is_checked_against_a_broken_plugin() -> None:
     names = {name for name in dir(TransportSuite) if name.startswith("test_")}
     assert names == {name for name, _, _ in BROKEN_PLUGINS}

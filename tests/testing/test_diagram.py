@@ -78,7 +78,9 @@ def test_diagram_shows_messages_to_a_crashed_server_as_lost(crash: Recording) ->
     ("election", "words"),
     [("bully", {"ELECTION", "ANSWER", "COORDINATOR"}), ("ring", {"ELECTION", "ELECTED"})],
 )
-def test_diagram_labels_election_messages_as_in_the_papers(election: str, words: set[str]) -> None:
+def test_diagram_uses_the_standard_names_of_election_messages(
+    election: str, words: set[str]
+) -> None:
     faults = (Crash(700 * MS, "leader", 300 * MS),)
     tips = " ".join(text_of(picture_of(record(plan_with(*faults, election=election))), "title"))
     assert words <= {*re.findall(r"[A-Z]{6,}", tips)}
@@ -179,7 +181,9 @@ def test_diagram_option_writes_the_file_and_reports_the_window(
     assert main(["simulate", "--seed", "5"]) == 0
     plain = capsys.readouterr().out
     assert main(["simulate", "--seed", "5", "--diagram", str(file), "--window", "0.1:0.3"]) == 0
-    assert capsys.readouterr().out.startswith(plain + f"{file} shows 0.100 to 0.300 s, with ")
+    printed = capsys.readouterr().out
+    assert printed.startswith(plain + f"wrote {file}, which shows ")
+    assert printed.endswith(" messages in the time window 0.100 to 0.300 s\n")
     assert ET.fromstring(file.read_text("utf-8"))[0].text == "Seed 5: 3 servers, election ring"
 
 

@@ -54,7 +54,7 @@ def test_budget_forbids_removal_while_too_many_disks_are_corrupted() -> None:
     assert not removed(run, 2)
 
 
-def test_budget_limits_corruption_while_a_removal_is_pending() -> None:
+def test_fewer_disks_may_be_corrupted_while_a_voter_is_being_removed() -> None:
     """A removal may take effect long after it was requested."""
     run = bootstrapped(5)
     assert removed(run, 4)
@@ -64,7 +64,7 @@ def test_budget_limits_corruption_while_a_removal_is_pending() -> None:
     assert rots(run, 1)
 
 
-def test_budget_assumes_that_removals_happen_one_at_a_time() -> None:
+def test_fault_budget_assumes_that_voters_are_removed_one_at_a_time() -> None:
     """The first removal leaves three voters, which may include both corrupted disks."""
     run = bootstrapped(5)
     assert rots(run, 3)
@@ -73,13 +73,13 @@ def test_budget_assumes_that_removals_happen_one_at_a_time() -> None:
     assert not rots(run, 2)
 
 
-def test_budget_accounts_for_evictions_shrinking_the_voter_set() -> None:
+def test_fault_budget_expects_evictions_to_reduce_the_number_of_voters() -> None:
     run = bootstrapped(5, evict_us=300_000)
     assert rots(run, 0)
     assert not rots(run, 1)
 
 
-def test_budget_allows_more_lost_disks_than_corrupted_disks() -> None:
+def test_fault_budget_is_stricter_for_corrupted_disks_than_for_lost_disks() -> None:
     """A server with a lost disk is silent, so it is evicted first and never left as sole voter."""
     run = bootstrapped(5, evict_us=300_000)
     for number in (0, 1):
@@ -88,7 +88,7 @@ def test_budget_allows_more_lost_disks_than_corrupted_disks() -> None:
     assert not run.budget.may_lose(run.servers[2])
 
 
-def test_choose_quorum_heals_only_a_minimal_quorum() -> None:
+def test_choose_quorum_returns_the_smallest_possible_majority() -> None:
     assert len(bootstrapped(3).budget.choose_quorum()) == 2
     assert len(bootstrapped(5).budget.choose_quorum()) == 3
     assert len(bootstrapped(3, heal_all=True).budget.choose_quorum()) == 3

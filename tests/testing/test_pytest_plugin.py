@@ -108,7 +108,7 @@ async def test_memory_cluster_keeps_its_data_when_all_servers_crash(
             await inventory.ship({"MUG": 11})
 
 
-async def test_memory_cluster_leader_ignores_a_partitioned_leader(
+async def test_memory_cluster_does_not_report_a_partitioned_server_as_leader(
     distinv_cluster: MemoryCluster,
 ) -> None:
     async with distinv_cluster.client() as inventory:
@@ -124,7 +124,7 @@ async def test_memory_cluster_leader_ignores_a_partitioned_leader(
         assert old.follows == new.cluster.node_id
 
 
-async def test_servers_partitioned_together_still_reach_each_other(
+async def test_servers_on_the_same_side_of_a_partition_can_communicate(
     distinv_cluster: MemoryCluster,
 ) -> None:
     one, two, three = distinv_cluster.servers

@@ -55,7 +55,7 @@ def test_schedule_exposes_its_injected_bug(bug: str) -> None:
     assert first_failing(bug, EXPOSED_BY[bug], "safety", "liveness") is not None
 
 
-def test_swap_schedule_exposes_the_bug_that_ignores_the_old_voters() -> None:
+def test_voter_swap_scenario_detects_a_leader_that_ignores_the_old_voters() -> None:
     """The bug shows in the variant that partitions the new voter together with the leader."""
     assert first_failing("old-set-forgotten", "swap-and-election", "safety") is not None
 
@@ -101,7 +101,7 @@ def test_failed_assumptions_and_failed_checks_are_reported_differently() -> None
     assert run_light(schedule_of(demands), 1).failure == "safety: expected that there is no leader"
 
 
-def test_timeout_in_eventually_or_after_healing_is_a_liveness_failure() -> None:
+def test_timeout_of_a_required_condition_is_reported_as_a_liveness_failure() -> None:
     def before(scenario: Scenario) -> Script:
         yield evolve(scenario.eventually("pigs fly", lambda: False), within_us=100_000)
 
@@ -114,7 +114,7 @@ def test_timeout_in_eventually_or_after_healing_is_a_liveness_failure() -> None:
         assert failure == "liveness: timed out waiting until pigs fly"
 
 
-def test_servers_not_listed_in_the_heal_step_stay_down() -> None:
+def test_servers_stay_down_unless_the_script_heals_them() -> None:
     def only_two(scenario: Scenario) -> Script:
         yield scenario.wait_for_leader()
         yield Heal(tuple(scenario.servers[:2]))
@@ -125,7 +125,7 @@ def test_servers_not_listed_in_the_heal_step_stay_down() -> None:
     assert any("server-2" in line and "stays down" in line for line in outcome.lines)
 
 
-def test_script_without_a_heal_step_heals_all_servers() -> None:
+def test_all_servers_recover_at_the_end_of_a_script_by_default() -> None:
     def short(scenario: Scenario) -> Script:
         yield scenario.sleep(1_000)
 
@@ -134,7 +134,7 @@ def test_script_without_a_heal_step_heals_all_servers() -> None:
     assert run.servers[1].alive, "all servers should heal"
 
 
-def test_leadership_transfer_to_a_crashed_server_is_a_setup_failure() -> None:
+def test_scenario_setup_fails_if_leadership_goes_to_a_crashed_server() -> None:
     def make_lead(scenario: Scenario) -> Script:
         yield scenario.wait_for_leader()
         (other, *_) = [server for server in scenario.servers if server is not scenario.leader]
@@ -153,7 +153,7 @@ def test_schedule_list_prints_names_and_summaries(capsys: pytest.CaptureFixture[
     assert main(["simulate", "--schedule", "list"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines] == list(SCHEDULES)
-    assert "A sole leader loses power with its 1 → 3 change unsynced." in lines[0]
+    assert "A sole voter loses power before it has synced its change" in lines[0]
 
 
 def test_selecting_all_schedules_runs_them_in_order(
@@ -174,7 +174,7 @@ def test_schedule_trace_includes_the_script_steps(capsys: pytest.CaptureFixture[
     arguments = ["simulate", "--schedule", "promoted-unaware", "--seed", "2"]
     assert main([*arguments, "--trace"]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert any("schedule   the change is committed" in line for line in lines)
+    assert any("schedule   the voter change is committed" in line for line in lines)
     assert lines[-1] == "seed 2 passes"
     assert main([*arguments, "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
@@ -210,7 +210,7 @@ def test_failing_schedule_can_be_shrunk(
 def test_record_file_of_another_schedule_is_rejected(tmp_path: Path) -> None:
     record = tmp_path / "runs.jsonl"
     campaign.run(seeds=range(1), jobs=1, record=record, schedule="unsynced-change")
-    with pytest.raises(ConfigError, match="different code version, injected bug, schedule"):
+    with pytest.raises(ConfigError, match="recorded with different code or options"):
         campaign.run(seeds=range(1), jobs=1, record=record)
 
 

@@ -41,12 +41,12 @@ def follower_defers_for_clients(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("fault", "failure"),
     [
-        (deadline_ignores_deferred_entries, "defers applying for more than a heartbeat"),
-        (leader_defers, "defers applying although it follows no leader"),
-        (follower_defers_for_clients, "defers applying although a client is waiting"),
+        (deadline_ignores_deferred_entries, "for longer than one heartbeat interval"),
+        (leader_defers, "only a follower with a known leader may do"),
+        (follower_defers_for_clients, "delays applying entries although a client is waiting"),
     ],
 )
-def test_simulator_detects_faulty_deferred_apply(
+def test_simulator_detects_a_server_that_wrongly_delays_applying_entries(
     fault: Fault, failure: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fault(monkeypatch)

@@ -38,7 +38,7 @@ def test_checker_allows_version_mismatch_for_a_future_protocol(
     assert any("VersionMismatch" in line for line in outcome.lines)
 
 
-def test_checker_rejects_version_mismatch_for_an_enabled_protocol(
+def test_checker_fails_on_a_version_mismatch_if_the_protocol_is_enabled(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Simulation, "_acquainted", lambda _: None)
@@ -51,10 +51,10 @@ def test_checker_rejects_version_mismatch_for_an_enabled_protocol(
         return False
 
     monkeypatch.setattr(ClientHandler, "_acceptable", acceptable)
-    assert "but the cluster had agreed on protocol 3" in first_failure()
+    assert "the cluster had already switched to protocol 3" in first_failure()
 
 
-def test_checker_rejects_version_mismatch_for_an_applied_command(
+def test_checker_fails_if_an_applied_command_reported_a_version_mismatch(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     acceptable = ClientHandler._acceptable
@@ -62,20 +62,20 @@ def test_checker_rejects_version_mismatch_for_an_applied_command(
     monkeypatch.setattr(
         ClientHandler, "_acceptable", lambda *arguments: acceptable(*arguments) or True
     )
-    assert "was reported as failed, but took effect" in first_failure()
+    assert "took effect although the client was told that it had failed" in first_failure()
 
 
-def test_checker_rejects_version_mismatch_if_no_server_is_too_old(
+def test_checker_fails_on_a_version_mismatch_if_all_servers_are_current(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
     monkeypatch.setattr(LeadershipView, "explain_protocol", lambda *_: "upgrade them all first")
-    assert "but no server is too old: upgrade them all first" in first_failure()
+    assert "up to date, but the error says: upgrade them all first" in first_failure()
 
 
-def test_checker_rejects_version_mismatch_if_all_versions_are_known(
+def test_checker_fails_on_a_version_mismatch_if_all_versions_are_known(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
     monkeypatch.setattr(LeadershipView, "explain_protocol", lambda *_: "server s1 does not answer")
-    assert "but every server had heard from all the others" in first_failure()
+    assert "every server already knew the versions of all the others" in first_failure()

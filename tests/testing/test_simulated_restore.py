@@ -26,7 +26,7 @@ def test_simulations_that_end_with_a_restore_pass(shared_log):
 
 
 @pytest.mark.parametrize("shared_log", [pytest.param(False, marks=pytest.mark.sweep), True])
-def test_restore_exposes_an_acknowledgement_missing_from_the_ledger(shared_log, monkeypatch):
+def test_restore_run_detects_an_acknowledged_command_that_was_lost(shared_log, monkeypatch):
     monkeypatch.setattr(HistoryCheck, "allows", lambda self, server: True)
     for module in (machine, model):
         monkeypatch.setattr(module, "unique_session_id", lambda at, _, n: session_id(at, n))
@@ -34,6 +34,6 @@ def test_restore_exposes_an_acknowledgement_missing_from_the_ledger(shared_log, 
     assert any("was acknowledged, but" in each for each in found)
 
 
-def test_restore_exposes_a_watch_that_skips_changes(monkeypatch):
+def test_restore_run_detects_a_watch_that_skips_changes(monkeypatch):
     monkeypatch.setattr(watching, "_has_diverged", lambda *_, **__: False)
     assert any("the watch of" in each for each in failures(300, servers=1, shared_log=True))

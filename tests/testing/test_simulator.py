@@ -287,7 +287,7 @@ def test_nearly_all_faults_fall_within_the_fault_phase() -> None:
     assert came > sum(len(each.plan.faults) for each in outcomes) * 9 // 10
 
 
-def test_low_seeds_exclude_the_newer_fault_kinds() -> None:
+def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     """New fault kinds must not change the runs of low seeds, which regression tests rely on."""
     kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)
     assert kinds == set(KINDS) - {"Move", "Ahead", "Revoke", "ChangeKey"}
@@ -306,7 +306,7 @@ def test_outcome_explains_why_faults_were_not_injected() -> None:
     _, first, second, third = outcome.describe_plan()
     assert "(" not in first
     assert second.endswith("(not injected: no target)")
-    assert third.endswith("(not injected: the fault phase ended first)")
+    assert third.endswith("(not injected: the fault was due after fault injection had stopped)")
 
 
 def test_campaign_counts_injected_faults(
@@ -390,7 +390,7 @@ def test_campaign_resumes_from_its_record_file(
 
 def test_mismatched_or_invalid_record_file_is_rejected(record: Path) -> None:
     campaign.run(seeds=range(1), jobs=1, record=record)
-    with pytest.raises(ConfigError, match="different code version, injected bug"):
+    with pytest.raises(ConfigError, match="recorded with different code or options"):
         campaign.run(seeds=range(1), jobs=1, record=record, injected_bug=CANARY)
     record.write_text("nonsense\n")
     with pytest.raises(ConfigError, match="not a campaign record"):
@@ -409,7 +409,7 @@ def test_torn_last_line_of_a_record_file_is_dropped(
     assert record.read_bytes() == whole
 
 
-def test_seeds_of_a_torn_record_line_are_rerun(
+def test_seeds_are_rerun_if_their_results_were_only_partly_saved(
     record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     campaign.run(seeds=range(19, 21), jobs=1, record=record)

@@ -25,7 +25,7 @@ def apply(machine: StateMachine, time_us: int, *work: Call[object]) -> None:
     machine.apply(make_entry(machine.position, Ballot(1, 1), time_us, EntryKind.COMMANDS, batch))
 
 
-def test_verification_accepts_a_reservation_older_than_the_first_timestamp() -> None:
+def test_verify_accepts_a_reservation_made_before_the_log_had_timestamps() -> None:
     """Entries have no timestamp until a leader's clock is trusted.
 
     Held reservations then count from the first timestamp. Their history still says 1970, which

@@ -118,7 +118,7 @@ def test_relay_delays_second_snapshot_until_the_first_is_journaled() -> None:
 
 
 @pytest.mark.parametrize(("servers", "removed"), [(3, 2), (5, 1), (2, 1)])
-def test_all_servers_heal_if_removals_could_leave_a_faulty_majority(
+def test_all_servers_are_repaired_if_faulty_ones_could_become_a_majority(
     servers: int, removed: int
 ) -> None:
     """With two servers, the only voter is removed and the learner takes its place."""
@@ -129,26 +129,26 @@ def test_all_servers_heal_if_removals_could_leave_a_faulty_majority(
     assert run.budget.choose_quorum() == run.servers
 
 
-def test_sole_server_heals_before_bootstrap() -> None:
+def test_single_server_is_chosen_as_the_quorum_even_before_bootstrap() -> None:
     run = calm(1, born=False)
     assert run.budget.choose_quorum() == run.servers
 
 
-def test_learner_keeps_its_disk_while_it_may_replace_a_removed_voter() -> None:
+def test_simulator_does_not_wipe_a_learner_that_may_soon_become_a_voter() -> None:
     run = running(4)
     assert run.budget.may_lose(learner_of(run))
     run.budget.change_vote(run.servers[0], votes=False)
     assert not run.budget.may_lose(learner_of(run))
 
 
-def test_no_voter_is_removed_until_the_leader_notices_a_lost_disk() -> None:
+def test_simulator_delays_voter_removal_until_the_leader_notices_a_lost_disk() -> None:
     run = running(4)
     run.budget.lose(learner_of(run))
     assert not run.budget.may_remove(run.servers[0])
     wait(run, lambda: run.budget.may_remove(run.servers[0]))
 
 
-def test_learner_disk_is_not_corrupted_if_promotion_would_break_quorum() -> None:
+def test_simulator_does_not_corrupt_a_learner_that_the_quorum_may_need() -> None:
     run = running(6, evict_us=300 * MS)
     assert run.budget.may_lose(learner_of(run), rots=True)
     assert run.servers[0].disk.rot(0.0)
@@ -182,7 +182,7 @@ def test_slow_disks_extend_timeouts_fivefold() -> None:
 # --- the simulated world --------------------------------------------------------------------------
 
 
-def test_page_fits_into_a_link_queue_under_tight_limits() -> None:
+def test_result_page_fits_in_the_send_queue_when_limits_are_small() -> None:
     """Otherwise the response to a watch that has fallen far behind could not be sent."""
     limits = calm(1, tight=True).world.config.limits
     assert limits.page_bytes < limits.link_queue_bytes

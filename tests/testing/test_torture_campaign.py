@@ -108,7 +108,7 @@ def test_empty_fault_list_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -
         assert "--faults is empty; choose from leader_kill, kill" in printed["error"]["message"]
 
 
-def test_leader_kills_option_requires_the_leader_kill_fault(
+def test_option_to_count_leader_kills_fails_if_that_fault_is_disabled(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """Without that fault, the campaign would never end."""
@@ -148,7 +148,7 @@ def test_invalid_torture_option_error_states_the_allowed_values(
 @pytest.mark.parametrize(
     "given", [("--duration", "5"), ("--faults", ""), ("--namespaces",), ("--leader-kills", "1")]
 )
-def test_check_option_rejects_campaign_options(
+def test_check_option_cannot_be_combined_with_campaign_options(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, given: tuple[str, ...]
 ) -> None:
     path = tmp_path / "history.jsonl"
@@ -174,7 +174,7 @@ def test_check_option_reports_whether_servers_were_compared(
         assert output[-1].startswith("verdict ok")
 
 
-def test_interrupted_campaign_reports_no_verdict_or_write_gap() -> None:
+def test_interrupted_campaign_reports_neither_a_verdict_nor_downtime() -> None:
     outcome = Outcome(Settings(seed=1), interrupted=signal.SIGINT)
     output = list(describe_campaign(outcome))
     assert output[-1] == "interrupted; the history was not checked"

@@ -302,10 +302,13 @@ def test_checker_detects_anomaly(anomaly: str) -> None:
     assert kind in [problem.kind for problem in problems], problems
 
 
-def test_problem_includes_the_calls_that_demonstrate_it() -> None:
+def test_problem_report_lists_the_calls_involved() -> None:
     history = ANOMALIES["a linearizable read is stale"][1](valid_history())
     (problem,) = check(history).problems
-    assert problem.text == "the call has seq 5, but began after seq 9 had been returned"
+    assert problem.text == (
+        "the call returned seq 5, although another call had already returned seq 9 "
+        "before this call began"
+    )
     assert [(each.client, each.seq) for each in problem.calls] == [("shelf", 5), ("desk", 9)]
 
 
@@ -384,7 +387,7 @@ def test_read_history_reports_invalid_arguments_with_line_number(
         read_history(path)
 
 
-def test_command_rejected_before_sending_may_have_invalid_arguments(tmp_path: Path) -> None:
+def test_history_allows_invalid_arguments_if_the_command_was_never_sent(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     refused = {"outcome": "refused", "code": "invalid_request"}
     history = [*valid_history(), call("a", (60, 61), "ship", {"lines": {"a": 0.5}}, refused)]

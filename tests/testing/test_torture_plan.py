@@ -36,7 +36,7 @@ def test_two_minute_schedule_contains_the_documented_faults() -> None:
         assert others.keys() == set(plan.ALL) - {Kind.LEADER_KILL}, seed
 
 
-def test_pause_durations_straddle_the_failure_detection_timeout() -> None:
+def test_pauses_are_both_shorter_and_longer_than_the_failure_timeout() -> None:
     lasts = [
         fault.lasts_us
         for fault in islice(other_faults(1, 5, plan.ALL), 500)
@@ -60,5 +60,5 @@ def test_partitioned_side_is_never_a_majority() -> None:
             assert 1 <= fault.side <= max(1, servers // 2)
 
 
-def test_hurried_leader_kills_have_no_delay() -> None:
+def test_leaders_are_killed_without_delay_in_hurry_mode() -> None:
     assert all(fault.wait_us == 0 for fault in islice(leader_kills(1, 5, hurry=True), 50))

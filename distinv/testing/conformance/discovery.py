@@ -232,6 +232,7 @@ async def _announce_until_received(sender: _Party, receiver: _Party, body: bytes
             return
     others = [(data[:20], source) for data, source in receiver.received[:3]]
     raise AssertionError(
-        f"no announcement from {sender.transport.address} arrived after {ATTEMPTS} attempts to "
-        f"{list(sender.discovery.targets())}; received instead: {others}"
+        f"{sender.transport.address} sent {ATTEMPTS} announcements to "
+        f"{list(sender.discovery.targets())}, but none arrived; other datagrams received: "
+        f"{others}"
     )

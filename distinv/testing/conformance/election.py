@@ -25,7 +25,9 @@ TIMEOUT_US = 10 * SECOND
 An election that relied on the watchdog, which takes 0.6 to 1.2 s, would slow down failover.
 """
 SETTLE_US = 2 * SECOND
-"""Time after a leader takes office during which earlier messages may still have effects."""
+"""Time to let the election settle after a new leader takes over. Older messages may still arrive
+during this time.
+"""
 SENDS_PER_HEARTBEAT = 64
 DEADLINES_PER_HEARTBEAT = 10
 ROUND_SENDS_MAX = 200
@@ -104,7 +106,10 @@ class ElectionSuite(Suite):
         )
         net.run(net.now + ANSWER_US // 2)
         if not self.agrees:
-            pytest.skip("this election does not promise that its servers agree")
+            pytest.skip(
+                "this election plugin does not guarantee that all servers nominate the same "
+                "candidate"
+            )
         assert len(net.nominated()) == 1, (
             f"servers nominated different candidates: {net.nominated()}; {net.format_trace()}"
         )
@@ -175,7 +180,8 @@ class ElectionSuite(Suite):
                 f"seed {seed}: no nomination after the voter set changed; {net.format_trace()}"
             )
             assert set(nominees) <= set(voters), (
-                f"seed {seed}: non-voter among {nominees}; {net.format_trace()}"
+                f"seed {seed}: one of the nominated servers {nominees} is not a voter; "
+                f"{net.format_trace()}"
             )
 
     def test_one_that_does_not_vote_nominates_nobody_but_voters(self) -> None:
@@ -238,10 +244,14 @@ class ElectionSuite(Suite):
             calm = net.now + SETTLE_US
             net.run(calm + 5 * TIMEOUT_US)
             late = [each for each in net.nominations if each.at > calm]
-            assert not late, f"seed {seed}: {late[0]} under a healthy leader; {net.format_trace()}"
+            assert not late, (
+                f"seed {seed}: a server was nominated although the leader was healthy: "
+                f"{late[0]}; {net.format_trace()}"
+            )
             late_sends = [when for when, _, _ in net.sends if when > calm]
             assert not late_sends, (
-                f"seed {seed}: messages sent under a healthy leader; {net.format_trace()}"
+                f"seed {seed}: election messages were sent although the leader was healthy; "
+                f"{net.format_trace()}"
             )
 
     # --- resource limits ----------------------------------------------------------------------
@@ -276,8 +286,8 @@ class ElectionSuite(Suite):
         ):
             count, node, when = _busiest(events)
             assert count <= most, (
-                f"server {node} produced {count} {what} in the {TIMING.heartbeat_us / 1000:g} ms "
-                f"starting at {when / 1000:g} ms, but the core executes at most {most}"
+                f"server {node} produced {count} {what} within {TIMING.heartbeat_us / 1000:g} "
+                f"ms, but the limit is {most} (the burst began at {when / 1000:g} ms)"
             )
 
     def test_after_a_deadline_comes_a_later_one(self) -> None:
@@ -314,7 +324,10 @@ class ElectionSuite(Suite):
                     raise
                 except Exception as error:
                     start = f"{body[:40]!r}{'…' if len(body) > 40 else ''} ({len(body)} bytes)"
-                    raise AssertionError(f"in state {state!r}, {start} raised {error!r}") from error
+                    raise AssertionError(
+                        f"the message {start} caused {error!r} while the election was in state "
+                        f"{state!r}"
+                    ) from error
 
     def test_garbage_is_not_remembered(self) -> None:
         """Malformed messages do not make memory grow, because a server runs for months."""
@@ -378,9 +391,9 @@ class ElectionSuite(Suite):
     def _leaderless(
         self, count: int, *, seed: int = 0, loss: float = 0.0, elects: bool = False
     ) -> ElectionHarness:
-        """Return a cluster whose leader, the highest id, has just crashed.
+        """Return a cluster of `count` servers whose leader has just crashed.
 
-        If `count` is 1, the only server stays alive.
+        The leader was the server with the highest id. If `count` is 1, no server crashes.
         """
         net = ElectionHarness(self.factory, count, seed=seed, loss=loss, elects=elects)
         if count > 1:

@@ -32,7 +32,7 @@ ACTIONS_MAX = 64
 BODY_BYTES_MAX = 1_000
 """Maximum size of an election message, which must fit in one datagram."""
 CAMPAIGN_US = 20_000
-"""Duration of a campaign: two round trips and two disk writes."""
+"""Time that a nominated server needs to become leader: two round trips and two disk writes."""
 
 
 @frozen
@@ -143,7 +143,7 @@ class ElectionHarness(Harness[Election, ElectionAction]):
     def act(self, source: NodeId, actions: list[ElectionAction]) -> None:
         count = len(actions)
         assert count <= ACTIONS_MAX, (
-            f"one call returned {count} actions, but the core executes at most {ACTIONS_MAX}; "
+            f"the plugin returned {count} actions from one call, but the limit is {ACTIONS_MAX}; "
             f"{self.format_trace()}"
         )
         for action in actions:
@@ -184,13 +184,15 @@ class ElectionHarness(Harness[Election, ElectionAction]):
             self.call(to, lambda election: election.on_message(source, body, self.now))
 
     def _suspect(self, node: NodeId, leader: int | None) -> None:
-        """Call `on_suspect` and, as the core does, schedule a repeat call with None as the
-        leader.
+        """Tell the election plugin that the leader may have failed, by calling `on_suspect`.
+
+        Like the core, the harness repeats the call later, with None as the leader.
         """
         if node in self._dead or self.leader is not None or node not in self.voters[node]:
             return
         self._suspicious[node] = None
-        self.note(f"{node} suspects {'that there is no leader' if leader is None else leader}")
+        problem = "there is no leader" if leader is None else f"leader {leader} has failed"
+        self.note(f"server {node} suspects that {problem}")
         missed = None if leader is None else NodeId(leader)
         self.call(node, lambda election: election.on_suspect(missed, self.now))
         if self.insistent:

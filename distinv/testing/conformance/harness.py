@@ -88,8 +88,8 @@ class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
         self.call(node, lambda machine: machine.on_deadline(self.now))
         due = self.machines[node].deadline()
         assert due is None or due > self.now, (
-            f"the deadline of server {node} is {due} after on_deadline({self.now}), but must be "
-            "later; " + self.format_trace()
+            f"on_deadline({self.now}) must move the deadline of server {node} into the future, "
+            f"but the deadline is {due}; " + self.format_trace()
         )
 
     def note(self, line: str) -> None:

@@ -49,13 +49,15 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         self.durable_us = 3 * LATENCY_US
         """Delay between the delivery of a message and its acknowledgement."""
         self._sent: dict[tuple[int, int], list[list[bytes]]] = {}
-        """Bodies sent, by (sender, receiver). Each link reset starts a new inner list."""
+        """Maps each (sender, receiver) pair to lists of the messages sent. A new list begins
+        whenever the link is reset.
+        """
         self._delivered: dict[tuple[int, int], list[bytes]] = {}
         self._bodies: dict[bytes, None] = {}
         """Distinct message bodies that the plugins have sent over the network."""
         self._calls: Counter[int] = Counter()
         self._numbers: dict[tuple[int, bytes], int] = {}
-        """For each body, the sequence number of the `on_send` call that first sent it."""
+        """Maps each message to the number of the `on_send` call that first sent the message."""
         self._links: Counter[tuple[int, int]] = Counter()
         """Number of resets of each link. A reset drops the messages in flight."""
         for number in range(1, count + 1):
@@ -132,7 +134,10 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         """Assert that `to` delivered all of `bodies` from `source`."""
         delivered = self._delivered.get((source, to), [])
         missing = [body for body in bodies if body not in delivered]
-        assert not missing, f"from {source} to {to}: {missing} never arrived; {self.format_trace()}"
+        assert not missing, (
+            f"the messages {missing} from server {source} never reached server {to}; "
+            f"{self.format_trace()}"
+        )
 
     def bodies(self) -> list[bytes]:
         """Return up to 100 distinct bodies that the plugins sent over the network."""
@@ -210,9 +215,9 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
 
 
 def _are_prefixes(delivered: Sequence[bytes], parts: Sequence[Sequence[bytes]]) -> bool:
-    """Return whether `delivered` consists of a prefix of each list in `parts`, in order.
+    """Return whether `delivered` can be built by joining one prefix of each list in `parts`.
 
-    If some bodies are equal, it is unclear where a prefix ends, so every possible split is tried.
+    Duplicate messages can make the end of a prefix ambiguous, so every possible split is tried.
     """
     reached = {0}
     for part in parts:

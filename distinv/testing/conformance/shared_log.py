@@ -81,7 +81,9 @@ class SharedLogSuite(LoopSuite):
         assert numbers == [*range(1, len(later) + 1)], f"indexes are not consecutive: {numbers}"
         assert all(each[:20] == later[:20] for each in readings), "readers saw different records"
         places = {(record.payload, record.number) for record in later}
-        assert appended.items() <= places, "a record is not at the index that append() returned"
+        assert appended.items() <= places, (
+            "append() returned an index that does not match the record's position in the log"
+        )
 
     async def test_what_is_written_outlives_its_writer(self, log_url: str) -> None:
         """Records and blobs outlive the connection that wrote them.
@@ -96,12 +98,18 @@ class SharedLogSuite(LoopSuite):
             assert (await read_records(reader, index, index))[0].payload == b"record"
 
     async def test_an_append_is_placed_behind_what_was_read(self, log_url: str) -> None:
-        """A new record gets a higher index than any already read, as linearizable reads require."""
+        """A new record gets a higher index than every record that has been read so far.
+
+        Linearizable reads depend on this guarantee.
+        """
         async with self._open(log_url) as logs:
             read = 0
             for log in (*logs, *logs):
                 index = await log.append(b"the same bytes")
-                assert index > read, f"append() returned {index} after record {read} had been read"
+                assert index > read, (
+                    f"append() returned index {index}, but the log already had a record at index "
+                    f"{read}"
+                )
                 read = (await read_records(log, index, index))[-1].number
 
     async def test_values_of_every_size_stay_intact(self, log_url: str) -> None:
@@ -171,7 +179,10 @@ class SharedLogSuite(LoopSuite):
                 await log.follow(1, deliver)
             except Exception as error:
                 raised = error
-            assert raised is failure, f"deliver raised {failure!r}, but follow() raised {raised!r}"
+            assert raised is failure, (
+                f"follow() should propagate {failure!r} from the deliver callback, but it raised "
+                f"{raised!r}"
+            )
 
     async def test_last_index_reaches_the_last_record(self, log_url: str) -> None:
         """`last_index()` eventually reaches the last record, so servers can measure their lag."""
@@ -195,7 +206,9 @@ class SharedLogSuite(LoopSuite):
             while (records := await read_records(two, 1, index))[0].number < kept:
                 await anyio.sleep(0.01)  # A replica may apply the trim slightly later.
             numbers = [record.number for record in records if record.number <= index]
-            assert numbers == [*range(kept, index + 1)], f"trim({kept}) left the records {numbers}"
+            assert numbers == [*range(kept, index + 1)], (
+                f"the wrong records remain after trim({kept}): {numbers}"
+            )
 
     # --- blobs and logs -----------------------------------------------------------------------
 
@@ -219,7 +232,7 @@ class SharedLogSuite(LoopSuite):
                 tasks.start_soon(put, two, b"two")
             await put(one, b"late")
         assert set(seen) in ({b"one"}, {b"two"}), (
-            f"writers must all see the first value, but saw {seen}"
+            f"every writer must see the value that was stored first, but the writers saw {seen}"
         )
 
     async def test_blobs_are_listed_and_deleted(self, log_url: str) -> None:
@@ -243,8 +256,12 @@ class SharedLogSuite(LoopSuite):
         async with AsyncExitStack() as stack:
             for end in ("a.b", "a b", "A.b"):
                 log, _ = await stack.enter_async_context(self._open(log_url, stem + end))
-                assert await log.get("mark") is None, f"log ...{end} has another log's blob"
-                assert await log.last_index() == 0, f"log ...{end} has another log's records"
+                assert await log.get("mark") is None, (
+                    f"the log whose name ends in {end!r} contains a blob from another log"
+                )
+                assert await log.last_index() == 0, (
+                    f"the log whose name ends in {end!r} contains records from another log"
+                )
                 await log.put("mark", b"x")
                 await log.append(b"x")
 
@@ -254,11 +271,11 @@ class SharedLogSuite(LoopSuite):
             await one.append(b"old")
             await one.destroy()
             found = await two.get("header"), [*await two.names()], await two.last_index()
-            assert found == (None, [], 0), f"a destroyed log still contains {found}"
+            assert found == (None, [], 0), f"the log still contains data after destroy(): {found}"
             await two.put("header", b"new")
             first = (await read_records(two, 1, await two.append(b"new")))[0]
             assert (first.number, first.payload) == (1, b"new"), (
-                f"a recreated log starts with {first}"
+                f"the log was destroyed and created again, but its first record is {first}"
             )
 
     async def test_warnings_are_lines(self, log_url: str) -> None:

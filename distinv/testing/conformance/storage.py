@@ -105,16 +105,20 @@ class StorageSuite(Suite):
         compare("after a restart", self._recover(tmp_path), whole)
 
     def test_the_last_promise_and_the_last_birth_count(self, tmp_path: Path) -> None:
-        """The latest promise and the latest bootstrap record replace earlier ones.
+        """Recovery returns the latest promise and the latest bootstrap record.
 
-        A server that recovered an older promise could vote twice. The largest ballot must fit too.
+        A server that recovered an older promise could vote twice. The storage must also be able to
+        store the largest possible ballot.
         """
         highest = Ballot(2**63 - 1, 2**63 - 1)
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, PROMISE, PromiseRecord(highest), BOOTSTRAP])
             storage.commit([BootstrapRecord(None, (1,))])
         found = self._recover(tmp_path)
-        assert found.promised == highest, f"recovered {found.promised}, expected promise {highest}"
+        assert found.promised == highest, (
+            f"recovery should have returned the highest promised ballot {highest}, but returned "
+            f"{found.promised}"
+        )
         assert found.birth == BootstrapRecord(None, (1,)), f"recovered outdated {found.birth}"
 
     def test_what_was_committed_goes_on_after_every_restart(self, tmp_path: Path) -> None:
@@ -122,7 +126,9 @@ class StorageSuite(Suite):
         entries: list[Entry] = []
         for number in range(12):
             with self._open(tmp_path) as (storage, recovered):
-                assert list(recovered.entries) == entries, f"wrong entries after {number} restarts"
+                assert list(recovered.entries) == entries, (
+                    f"the storage recovered the wrong entries after {number} restarts"
+                )
                 more = log_of(bytes([number]) * number * 50, after=end_of(entries))
                 storage.commit(records_of(more))
                 entries += more
@@ -165,14 +171,16 @@ class StorageSuite(Suite):
     def test_a_commit_of_nothing_changes_nothing(self, tmp_path: Path) -> None:
         """An empty commit succeeds and changes nothing.
 
-        A turn with nothing to write may still need to know when its earlier writes are durable.
+        A server may commit nothing just to find out when its earlier writes are durable.
         """
         with self._open(tmp_path) as (storage, _):
             storage.commit([])
             storage.commit([IDENTITY])
             storage.commit([])
         named = EMPTY._replace(node=7, cluster_name="shop «süd»")
-        compare("after committing only an identity", self._recover(tmp_path), named)
+        compare(
+            "after a commit that contains only the identity record", self._recover(tmp_path), named
+        )
 
     def test_a_large_commit_is_one(self, tmp_path: Path) -> None:
         """A commit of several megabytes succeeds, because group commits grow with the load."""
@@ -194,7 +202,8 @@ class StorageSuite(Suite):
             entries = recovered.entries
             storage.commit(records_of(log_of(b"d", after=old[-1].position)))
             assert len(entries) == 3, (
-                f"the recovered entries grew from 3 to {len(entries)} after a commit"
+                f"a later commit changed the result of recover(), which now has {len(entries)} "
+                "entries instead of 3"
             )
             assert (entries[0], entries[-1]) == (old[0], old[2]), "indexing returned wrong entries"
             assert list(entries[1:]) == old[1:], "slicing returned wrong entries"
@@ -203,9 +212,10 @@ class StorageSuite(Suite):
     # --- base records -------------------------------------------------------------------------
 
     def test_a_base_that_is_in_the_log_forgets_what_lies_before(self, tmp_path: Path) -> None:
-        """A base record that matches an entry discards the log up to that entry (compaction).
+        """A `BaseRecord` that refers to an existing entry compacts the log up to that entry.
 
-        Later entries are kept. The log can still be appended to, and truncated back to the base.
+        Later entries are kept. It is still possible to append entries, and to truncate the log back
+        to the compaction point.
         """
         entries = log_of(*(bytes([number]) * 700 for number in range(9)))
         with self._open(tmp_path) as (storage, _):
@@ -213,13 +223,19 @@ class StorageSuite(Suite):
                 storage.commit(records_of([entry]))
             storage.commit([base_at(entries[1].position)])
             storage.commit([base_at(entries[3].position)])
-            assert storage.read(5, 7, 10_000) == entries[4:7], "wrong entries after the base"
+            assert storage.read(5, 7, 10_000) == entries[4:7], (
+                "read() returned the wrong entries after the log was compacted"
+            )
             storage.commit([TruncateRecord(5), *records_of(entries[5:])])
-            assert storage.read(5, 9, 10_000) == entries[4:], "wrong entries after an append"
+            assert storage.read(5, 9, 10_000) == entries[4:], (
+                "read() returned the wrong entries after an append"
+            )
         self._assert_recovers(tmp_path, entries[4:], base_at(entries[3].position))
         with self._open(tmp_path) as (storage, _):
             storage.commit([base_at(entries[3].position)])  # Repeat the current base.
-            assert storage.read(5, 9, 10_000) == entries[4:], "repeating a base changed the log"
+            assert storage.read(5, 9, 10_000) == entries[4:], (
+                "committing the same compaction point twice changed the log"
+            )
             storage.commit([TruncateRecord(4)])
         self._assert_recovers(tmp_path, [], base_at(entries[3].position))
 
@@ -227,7 +243,10 @@ class StorageSuite(Suite):
     def test_a_base_that_is_not_in_the_log_forgets_everything(
         self, tmp_path: Path, what: str
     ) -> None:
-        """A base record that matches no entry discards the whole log (snapshot installation)."""
+        """A `BaseRecord` that refers to no existing entry discards the whole log.
+
+        This happens when a server installs a snapshot.
+        """
         old = log_of(*(bytes([number]) * 700 for number in range(6)))
         other = log_of(b"A", b"B", b"C", ballot=Ballot(4, 8))[2].position
         positions = {
@@ -253,7 +272,7 @@ class StorageSuite(Suite):
         compare("after a new base", self._recover(tmp_path), whole)
 
     def test_one_commit_may_move_the_base_among_other_records(self, tmp_path: Path) -> None:
-        """Base records take effect in order with the other records of a commit."""
+        """If a commit mixes `BaseRecord`s with other records, all of them take effect in order."""
         old = log_of(b"a", b"b", b"c", b"d")
         new = log_of(b"C", b"D", b"E", b"F", after=old[1].position)
         last = base_at(new[3].position._replace(index=30), 4)
@@ -291,25 +310,33 @@ class StorageSuite(Suite):
             assert_rejected(
                 storage, f"read({first}, {last})", lambda: storage.read(first, last, 100)
             )
-            assert storage.read(4, 5, 1_000) == entries[3:], "wrong entries after a failed read"
+            assert storage.read(4, 5, 1_000) == entries[3:], (
+                "read() returned the wrong entries after an earlier read had failed"
+            )
 
     # --- reading ------------------------------------------------------------------------------
 
     def test_reading_gives_the_range_up_to_about_the_bytes_asked_for(self, tmp_path: Path) -> None:
-        """`read()` returns a prefix of the range: about `max_bytes`, but at least one entry.
+        """`read()` stops after about `max_bytes`, but always returns at least one entry.
 
-        This bounds the messages to a lagging follower and guarantees that it makes progress.
+        The limit keeps messages to a lagging follower small. The minimum ensures that the follower
+        makes progress.
         """
         entries = log_of(*(bytes([number]) * 1_000 for number in range(9)))
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
             assert storage.read(1, 9, 1 << 20) == entries, "expected entries 1..9"
             assert storage.read(3, 7, 1 << 20) == entries[2:7], "expected entries 3..7"
-            assert storage.read(2, 9, 0) == entries[1:2], "expected one entry for max_bytes=0"
+            assert storage.read(2, 9, 0) == entries[1:2], (
+                "read() with max_bytes=0 must return exactly one entry"
+            )
             some = storage.read(2, 9, 3_500)
-            assert some == entries[1 : 1 + len(some)], "expected a prefix of the range"
+            assert some == entries[1 : 1 + len(some)], (
+                "read() must return consecutive entries from the start of the requested range"
+            )
             assert 2 <= len(some) <= 4, (
-                f"max_bytes=3500 returned {len(some)} entries of 1,000 bytes"
+                "read() with max_bytes=3500 should return 2 to 4 entries of 1,000 bytes, but "
+                f"returned {len(some)}"
             )
 
     @pytest.mark.parametrize(("first", "last"), [(0, 1), (2, 1), (1, 3), (3, 3), (-1, -1)])
@@ -326,7 +353,9 @@ class StorageSuite(Suite):
             assert_rejected(
                 storage, f"read({first}, {last})", lambda: storage.read(first, last, 100)
             )
-            assert storage.read(1, 2, 1_000) == entries, "wrong entries after a failed read"
+            assert storage.read(1, 2, 1_000) == entries, (
+                "read() returned the wrong entries after an earlier read had failed"
+            )
 
     def test_other_threads_read_while_one_commits(self, tmp_path: Path) -> None:
         """`read()` works from any thread, also during a commit.
@@ -372,14 +401,14 @@ class StorageSuite(Suite):
             "a gap in the log",
             "a duplicate entry",
             "a wrong hash",
-            "a truncation past the end",
-            "a truncation before the start",
-            "a truncation below the base",
-            "an entry below the base",
-            "a base below the current base",
-            "a base with a different hash",
-            "a different base at the same position",
-            "a base before the first entry",
+            "a truncation past the end of the log",
+            "a truncation at a negative index",
+            "a truncation of entries that were already compacted",
+            "an entry whose index was already compacted",
+            "a compaction point that moves backwards",
+            "a repeated compaction point with a different hash",
+            "two conflicting compaction records for the same entry",
+            "a compaction point before the first log entry",
             "a different identity",
         ],
     )
@@ -398,10 +427,10 @@ class StorageSuite(Suite):
                 storage, what, lambda: storage.commit([PROMISE, *invalid_commits()[what]])
             )
             assert_rejected(
-                storage, "a commit after a failed one", lambda: storage.commit([PROMISE])
+                storage, "a commit that follows a failed commit", lambda: storage.commit([PROMISE])
             )
             assert_rejected(
-                storage, "reading after a failed commit", lambda: storage.read(1, 1, 100)
+                storage, "a read that follows a failed commit", lambda: storage.read(1, 1, 100)
             )
         found = self._recover(tmp_path)
         assert found.promised == NO_BALLOT, "part of the failed commit was kept"
@@ -438,7 +467,10 @@ class StorageSuite(Suite):
                     second.close()
             storage.commit([PROMISE])
         kept = self._recover(tmp_path).promised
-        assert kept == BALLOT, f"the lock holder's promise was lost; recovered {kept}"
+        assert kept == BALLOT, (
+            "a promise was lost after a second storage tried to open the locked directory; "
+            f"recovery returned {kept}"
+        )
 
     # --- crashes and corruption ---------------------------------------------------------------
 
@@ -454,8 +486,8 @@ class StorageSuite(Suite):
         for number, (_, expected) in enumerate(history):
             found = self._recover(tmp_path / f"copy-{number}")
             assert found == expected, (
-                f"after commit {number}, a copy of the directory contains {summarize(found)}; "
-                f"expected {summarize(expected)}"
+                f"a copy of the directory was taken after commit {number}; it should contain "
+                f"{summarize(expected)}, but contains {summarize(found)}"
             )
 
     @_needs_fork
@@ -481,7 +513,10 @@ class StorageSuite(Suite):
         with self._open(tmp_path) as (storage, recovered):
             storage.commit(records_of(log_of(b"on", after=end_of(recovered.entries))))
         again = len(self._recover(tmp_path).entries)
-        assert again == count + 1, f"appending one entry to {count} resulted in {again}"
+        assert again == count + 1, (
+            f"the log had {count} entries and one more was appended, but {again} entries were "
+            "recovered"
+        )
 
     @_needs_fork
     @pytest.mark.parametrize("acknowledged", [12, 60])
@@ -490,7 +525,7 @@ class StorageSuite(Suite):
     ) -> None:
         """Acknowledged commits survive when the process is killed during compaction.
 
-        Compacted entries may be deleted lazily, but only after the new base is durable.
+        The storage may delete compacted entries at any time after the compaction record is durable.
         """
         history = compacting(400)
         with self._open(tmp_path) as (storage, _):
@@ -507,8 +542,8 @@ class StorageSuite(Suite):
         found = self._recover(tmp_path)
         possible = [expected for _, expected in history[last : last + 2]]
         assert found in possible, (
-            f"after {last} acknowledged commits, recovered {summarize(found)}; expected "
-            f"{summarize(possible[0])}"
+            f"{last} commits were acknowledged before the crash, but the storage recovered "
+            f"{summarize(found)} instead of {summarize(possible[0])}"
         )
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(log_of(b"on", after=end_of(found.entries))))
@@ -528,8 +563,8 @@ class StorageSuite(Suite):
             os.truncate(path, end)
             found = self._recover_damaged(copy)
             assert found is None or found in states, (
-                f"truncating {path.name} from {size} to {end} bytes recovered a state that never "
-                f"existed: {summarize(found)}"
+                f"after {path.name} was truncated from {size} to {end} bytes, the storage "
+                f"recovered a state that never existed: {summarize(found)}"
             )
 
     def test_a_flipped_bit_is_never_served(self, tmp_path: Path) -> None:
@@ -548,8 +583,8 @@ class StorageSuite(Suite):
             flip_bit(copy / name, at, bit)
             found = self._recover_damaged(copy)
             assert found is None or found == whole, (
-                f"bit {bit} of byte {at} of {name} was flipped without being detected: recovered "
-                f"{summarize(found)}; expected {summarize(whole)}"
+                f"the storage did not detect a flipped bit in {name} (byte {at}, bit {bit}); it "
+                f"recovered {summarize(found)} instead of {summarize(whole)}"
             )
 
     # --- helpers ------------------------------------------------------------------------------
@@ -584,10 +619,13 @@ class StorageSuite(Suite):
         self, directory: Path, entries: Sequence[Entry], base: BaseRecord | None = None
     ) -> None:
         _, _, _, found, _, found_base = self._recover(directory)
-        assert found_base == base, f"after a restart, the base is {found_base!r}; expected {base!r}"
+        assert found_base == base, (
+            f"after a restart, the storage returned the compaction point {found_base!r} instead "
+            f"of {base!r}"
+        )
         assert found == tuple(entries), (
-            f"after a restart, the {len(found)} recovered entries differ from the {len(entries)} "
-            f"written; the first {common_prefix_length(found, entries)} match"
+            f"{len(entries)} entries were written and {len(found)} were recovered after a "
+            f"restart, but only the first {common_prefix_length(found, entries)} match"
         )
 
     def _recover_damaged(self, node: Path) -> Contents | None:

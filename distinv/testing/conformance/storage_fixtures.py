@@ -42,9 +42,9 @@ BOOTSTRAP = BootstrapRecord(VOTERS, (5, 6))
 BLOCK_BYTES = 512
 COPY_TRIES = 100
 STEPS_BEFORE_KILL = 10
-"""Number of extra steps that a writer may take before it blocks.
+"""Number of extra steps that the writer process may take while it waits to be killed.
 
-They keep the writer busy, so that it is killed in the middle of a step.
+The extra steps make it likely that the process is killed in the middle of a write.
 """
 
 
@@ -149,7 +149,10 @@ def commits() -> list[tuple[list[Record], Contents]]:
 
 
 def compacting(count: int) -> list[tuple[list[Record], Contents]]:
-    """Return commits that periodically compact all but the last seven entries."""
+    """Return a series of commits that append entries and periodically compact the log.
+
+    Each compaction keeps the last seven entries.
+    """
     entries = log_of(*(b"x" * (number * 37 % 700) for number in range(1, count + 1)))
     now = EMPTY._replace(node=7, cluster_name="shop «süd»")
     history: list[tuple[list[Record], Contents]] = [([IDENTITY], now)]
@@ -173,14 +176,17 @@ def invalid_commits() -> dict[str, list[Record]]:
         "a gap in the log": [EntryRecord(third)],
         "a duplicate entry": [EntryRecord(first)],
         "a wrong hash": [EntryRecord(altered)],
-        "a truncation past the end": [TruncateRecord(2)],
-        "a truncation before the start": [TruncateRecord(-1)],
-        "a truncation below the base": [base, TruncateRecord(2)],
-        "an entry below the base": [base, EntryRecord(second)],
-        "a base below the current base": [base, base_at(second.position)],
-        "a base with a different hash": [base, base_at(third.position._replace(hash=second.hash))],
-        "a different base at the same position": [base, base_at(third.position, 2)],
-        "a base before the first entry": [base_at(ORIGIN)],
+        "a truncation past the end of the log": [TruncateRecord(2)],
+        "a truncation at a negative index": [TruncateRecord(-1)],
+        "a truncation of entries that were already compacted": [base, TruncateRecord(2)],
+        "an entry whose index was already compacted": [base, EntryRecord(second)],
+        "a compaction point that moves backwards": [base, base_at(second.position)],
+        "a repeated compaction point with a different hash": [
+            base,
+            base_at(third.position._replace(hash=second.hash)),
+        ],
+        "two conflicting compaction records for the same entry": [base, base_at(third.position, 2)],
+        "a compaction point before the first log entry": [base_at(ORIGIN)],
         "a different identity": [IdentityRecord(8, "shop")],
     }
 
@@ -237,9 +243,10 @@ def flip_bit(path: Path, at: int, bit: int) -> None:
 
 
 def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> int:
-    """Run `work` in a child process, kill it after `count` steps, and return its last step.
+    """Run `work` in a child process, and kill the child after `count` steps.
 
-    If the signal is late, the child blocks and waits for it, so the child never closes its storage.
+    Return the number of the last step that the child completed. The child never gets to close its
+    storage, because it blocks if the kill signal is late.
     """
     reading, writing = os.pipe()
     with warnings.catch_warnings():

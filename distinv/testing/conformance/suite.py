@@ -72,7 +72,7 @@ def _is_impure(called: Any) -> bool:
 
 
 def _seeds_from_os(frame: FrameType, called: Any) -> bool:
-    """Return whether this call is `Random()` taking its seed from the operating system."""
+    """Return whether the profiled call seeds a `Random` from the operating system."""
     is_seeding = isinstance(getattr(called, "__self__", None), Random) and (
         called.__name__ == "seed" and frame.f_code.co_name == "seed"
     )

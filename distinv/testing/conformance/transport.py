@@ -36,7 +36,9 @@ BAD_ADDRESSES: Sequence[Address] = (
     ("not an address", 4747),
     ("203.0.113.77", 9),
 )
-"""Invalid or unreachable addresses. A peer can announce any address, including these."""
+"""Addresses that are invalid or unreachable. A transport must tolerate them, because a peer can
+announce any address.
+"""
 
 
 class TransportSuite(LoopSuite):
@@ -62,7 +64,9 @@ class TransportSuite(LoopSuite):
             addresses = [transport.address for transport in transports]
             for host, port in addresses:
                 assert isinstance(host, str), f"the host of an address must be a str, not {host!r}"
-                assert 0 < port < 65_536, f"address must contain the bound port, not {port}"
+                assert 0 < port < 65_536, (
+                    f"the transport must report the port that it is bound to, but it reports {port}"
+                )
             assert len(set(addresses)) == 3, f"duplicate addresses: {addresses}"
 
     async def test_an_explicit_port_that_is_in_use_is_an_error(self) -> None:
@@ -93,7 +97,9 @@ class TransportSuite(LoopSuite):
         again = await self.factory(TransportContext(wanted, server=True))
         address = again.address
         await again.aclose()
-        assert address == first.address, f"requested {first.address}, but bound {address}"
+        assert address == first.address, (
+            f"the transport bound to {address} instead of the requested address {first.address}"
+        )
 
     # --- datagrams ----------------------------------------------------------------------------
 
@@ -107,10 +113,12 @@ class TransportSuite(LoopSuite):
             )
             data = bytes(number % 256 for number in range(size))
             source = await self._send_until_received(one, two, data)
-            assert source == one.address, f"reported sender {source}, expected {one.address}"
+            assert source == one.address, (
+                f"the transport reported the sender as {source} instead of {one.address}"
+            )
             answered = await self._send_until_received(two, one, data[::-1], to=source)
             assert answered == two.address, (
-                f"the reply was reported as coming from the wrong address: {answered}"
+                f"the transport reported the wrong sender address for the reply: {answered}"
             )
 
     async def test_three_hear_what_is_meant_for_them(self) -> None:
@@ -202,7 +210,9 @@ class TransportSuite(LoopSuite):
                         batch = [each for each in await two.receive() if each[0] == b"second"]
                 if batch:
                     return
-            raise AssertionError(f"a cancelled receive() lost the datagram in all {ATTEMPTS} tries")
+            raise AssertionError(
+                f"cancelling receive() caused a datagram to be lost in all {ATTEMPTS} attempts"
+            )
 
     async def test_closing_ends_the_wait(self) -> None:
         """`aclose()` makes a pending `receive()` raise `anyio.ClosedResourceError`."""
@@ -245,7 +255,10 @@ class TransportSuite(LoopSuite):
             for _ in range(3):
                 with anyio.fail_after(DEADLINE_S):
                     gone = await one.probe(two.address)
-                assert gone is False, f"probe() of the live {two.address} returned {gone!r}"
+                assert gone is False, (
+                    f"{two.address} is open, so probe() should return False, but it returned "
+                    f"{gone!r}"
+                )
 
     async def test_a_probe_of_nobody_answers(self) -> None:
         """Probing a closed or invalid address returns a bool in time.

@@ -68,7 +68,11 @@ class Failure:
     """Number of inputs processed for this seed, including the failing input."""
     problem: str
     inputs: tuple[bytes, ...]
-    """The failing input or, for a stateful target, all inputs of the seed in order."""
+    """The inputs that reproduce the failure.
+
+    For a stateless target this is just the failing input. For a stateful target it includes all
+    earlier inputs.
+    """
 
     @property
     def rerun_command(self) -> str:

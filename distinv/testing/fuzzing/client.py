@@ -41,7 +41,7 @@ _TO_CLIENTS = (
     Pong,
 )
 _LONG_PAUSE_US = 900_000
-"""Long enough for the client to give up on a silent server."""
+"""A pause that is long enough for the client to give up on an unresponsive server."""
 _BODY_BYTES_MAX = 60_000
 
 
@@ -66,7 +66,7 @@ class HostileServers(Fuzz):
         self._introduce()
 
     def _introduce(self) -> None:
-        """Announce the servers to the client and connect to it."""
+        """Send the client a beacon from each server, and connect the servers to the client."""
         first = self._servers[0]
         for server in self._servers:
             server.endpoint.cluster_id = self.client.endpoint.cluster_id

@@ -160,7 +160,7 @@ def _is_of(kind: type, operation: Operation) -> bool:
 
 
 def sample_queries() -> list[PreparedQuery[Any]]:
-    """Return each query at least once."""
+    """Return sample queries, including at least one of every kind."""
     state, draw = ReferenceModel().state, Draw(Random(0), ("apple",), ("main",))
     return [
         query_builders.level("apple"),

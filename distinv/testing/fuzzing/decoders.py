@@ -106,7 +106,7 @@ def _open(data: bytes, seals: tuple[Seal, ...]) -> None:
         opened += 1
         assert seal.seal(header.sender_boot, header.counter, head, body) == sealed
     if not opened:
-        raise BadDatagram("no seal accepts this datagram")
+        raise BadDatagram("the datagram failed verification with every key")
 
 
 _KEY = bytes(32)
@@ -131,7 +131,9 @@ def _make_tickets(seed: int) -> Fuzz:
 
     def take(data: bytes) -> None:
         rejection = ring.add_untrusted(data)
-        assert bool(rejection) == (data != box), "only the unmodified box may be accepted"
+        assert bool(rejection) == (data != box), (
+            "an encrypted key must be accepted if and only if it is unmodified"
+        )
         for each in receivers:
             for fingerprint in prints:
                 with suppress(BadDatagram):
@@ -163,7 +165,9 @@ def _stream(data: bytes) -> None:
         stop = end._split_untrusted(data[1:], whole)
         assert stop == sum(len(body) + 4 for body in whole)
     finally:
-        assert whole == bodies, "the result depends on the chunk size"
+        assert whole == bodies, (
+            "the stream yields different messages when it arrives in chunks of another size"
+        )
 
 
 # --- messages -----------------------------------------------------------------------------------
@@ -361,7 +365,7 @@ TARGETS = (
     ),
     Target(
         "tickets",
-        "datagram bodies from credential holders, and newly added cluster keys",
+        "datagrams from clients that have a credential, and messages that add a cluster key",
         (
             "wire.seal.Seal.find_untrusted",
             "wire.seal.PlainSeal.find_untrusted",
@@ -389,33 +393,33 @@ TARGETS = (
     ),
     Target(
         "bully",
-        "messages to a running bully election",
+        "messages sent to a running bully election",
         ("election.bully.decode_untrusted",),
         _make_bully,
     ),
     Target(
         "ring",
-        "messages to a running ring election",
+        "messages sent to a running ring election",
         ("election.ring.decode_untrusted",),
         _make_ring,
     ),
-    Target("multicast", "messages to a `fanout` multicast", (), _make_multicast),
+    Target("multicast", "messages sent to the `fanout` multicast plugin", (), _make_multicast),
     Target(
         "group",
-        "frames to a running `group` multicast",
+        "frames sent to a running instance of the `group` multicast plugin",
         ("multicast.frames.parse_frame_untrusted", "multicast.frames.parse_ranges_untrusted"),
         _make_group,
     ),
     Target(
         "outcomes",
-        "command outcomes, decoded by every client call",
+        "command outcomes, as decoded by the client",
         (),
         lambda seed: Decoding(seed, captured(False).outcomes, _outcome, DistinvError),
         per_seed=20_000,
     ),
     Target(
         "answers",
-        "query results, decoded by every client query",
+        "query results, as decoded by the client",
         (),
         lambda seed: Decoding(seed, captured(False).answers, _answer, DistinvError),
         per_seed=20_000,
@@ -424,7 +428,10 @@ TARGETS = (
 
 
 def _streams() -> list[bytes]:
-    """Return streams of real messages, each prefixed with a byte that selects the chunk size."""
+    """Return sample byte streams that consist of real messages.
+
+    The first byte of each stream selects the size of the chunks in which the stream is fed.
+    """
     found = []
     bodies = captured(False).messages
     for start in range(0, len(bodies), 5):

@@ -89,7 +89,9 @@ class Files(Fuzz):
         return workbooks.packed(parts | {name: self._mutated(parts[name])})
 
     def _mutated(self, data: bytes) -> bytes:
-        """Mutate bytes, or insert a possibly repeated token next to or in place of a word."""
+        """Mutate random bytes, or edit the text by inserting tokens or replacing words with
+        tokens.
+        """
         mutator = self._mutator
         if mutator.below(4) == 0:
             return mutator.mutate_bytes(data)

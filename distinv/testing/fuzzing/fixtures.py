@@ -20,7 +20,7 @@ from distinv.wire.keyring import seal_for
 
 
 def tight() -> Config:
-    """Return a configuration with limits small enough for a few thousand datagrams to reach."""
+    """Return a configuration whose limits are so small that a few thousand datagrams reach them."""
     base = config.test()
     limits = evolve(
         base.limits,

@@ -62,13 +62,13 @@ TURN_EVERY = 16
 """Number of datagrams that the victim receives per turn."""
 _PAUSES_US = (200, 200, 500, 500, 1_000, 5_000, 60_000)
 _LONG_PAUSE_US = 900_000
-"""Long enough to trigger suspicions, elections and timeouts."""
+"""A pause that is long enough to trigger timeouts and leader elections."""
 _PROGRESS_US = 40_000_000
 _BODY_BYTES_MAX = 60_000
 
 
 def _watch_term(node: Node) -> None:
-    """Patch `node` to assert that no step raises the promised term by more than the limit."""
+    """Patch `node` so that an assertion fails if its term grows too much in a single step."""
     step = node.step
     if "step" in vars(node):
         return
@@ -76,7 +76,9 @@ def _watch_term(node: Node) -> None:
     def watched(event: Event, now: int) -> list[Effect]:
         before = node.promised.term
         effects = step(event, now)
-        assert node.promised.term - before <= TERM_JUMP_MAX, "the term jumped too far"
+        assert node.promised.term - before <= TERM_JUMP_MAX, (
+            "the term increased by more than the limit in a single step"
+        )
         return effects
 
     vars(node)["step"] = watched
@@ -167,9 +169,9 @@ class Outsider(ServerFuzz):
         self._seal = seal_for(self.net.key, server=True)
 
     def _for_victim(self, datagrams: list[bytes]) -> list[bytes]:
-        """Select datagrams that the victim would accept.
+        """Return the datagrams that the server under test would accept.
 
-        Of those with the same length and sender, only the latest is kept.
+        If several datagrams have the same length and sender, only the latest is returned.
         """
         boots = (0, self.victim.engine.endpoint.boot)
         kept = {
@@ -232,7 +234,9 @@ class Outsider(ServerFuzz):
 # --- with the key -------------------------------------------------------------------------------
 
 _MESSAGE, _SEVERAL, _MULTICAST, _STREAM, _CHUNKS, _STALE = range(6)
-"""Input kinds, selected by an insider input's first byte. The second byte selects the sender."""
+"""The kinds of input for `Insider`. The first byte of an input selects the kind, and the second
+byte selects the sender.
+"""
 
 _CLIENT_MESSAGES = (OpenSession, Request, Query, StatusRequest, EndSession, Ping)
 _SNAPSHOT_MESSAGES = (SnapshotNeeded, SnapshotPull, SnapshotPart)
@@ -246,12 +250,15 @@ _ROLES = ("leader", "follower", "follower", "blank")
 
 
 class Insider(ServerFuzz):
-    """Two malicious peers with the key: an unknown server, and an impostor that replaces a voter.
+    """Fuzzes a server with messages from two malicious peers that have the cluster key.
 
-    All other servers are correct. A server may stop permanently for only two reasons: it sees
-    conflicting histories (`InvariantBroken`), which an impostor can fabricate, or it sees entries
-    from a later release (`UpgradeNeeded`), which it must not skip. The cluster is then set up
-    again.
+    One peer is an unknown server, and the other impersonates a voter. All other servers behave
+    correctly.
+
+    A server may stop permanently for only two reasons. It may see conflicting histories
+    (`InvariantBroken`), which the false voter can fabricate. Or it may see entries from a later
+    release (`UpgradeNeeded`), which it must not skip. In both cases the fuzzer sets up a new
+    cluster.
     """
 
     def __init__(self, seed: int) -> None:
@@ -267,9 +274,9 @@ class Insider(ServerFuzz):
         self._scenes += 1
         self._fed = 0
         self._theme: tuple[type, ...] = KINDS
-        """The message types that currently make up most of the input.
+        """The message types that the fuzzer currently favors.
 
-        A flood of a few types reaches states that an even mix of all types does not.
+        Sending many messages of a few types reaches states that an even mix would miss.
         """
         self._start_hosts(self.seed * 1_000 + self._scenes)
         for intruder in (self._voter, self._stranger):
@@ -282,7 +289,7 @@ class Insider(ServerFuzz):
         self._refresh()
 
     def _start_hosts(self, number: int) -> None:
-        """Start the victim, its cluster and the two intruders."""
+        """Start the server under test, the rest of its cluster and the two malicious peers."""
         role = _ROLES[self.seed % len(_ROLES)]
         self.net = tight_network(number, sealed=self.seed // 4 % 2 == 0)
         if role == "blank":
@@ -317,7 +324,7 @@ class Insider(ServerFuzz):
         )
 
     def _refresh(self) -> None:
-        """Update the value pool from the victim's current state."""
+        """Refill the pool of field values from the current state of the server under test."""
         engine, pool = self.victim.engine, self._generator.pool
         node, machine, number = engine.consensus, self.victim.machine, self.random.getrandbits(62)
         log, promised = node.log, node.promised
@@ -367,9 +374,10 @@ class Insider(ServerFuzz):
         }
 
     def _snapshot_fields(self) -> dict[str, list[Any]]:
-        """Return candidate values for the fields of snapshot messages.
+        """Return plausible values for the fields of snapshot messages.
 
-        They come from the victim's snapshot transfers and from forged snapshots.
+        The values come from forged snapshots and from the snapshots that the server under test is
+        sending or receiving.
         """
         engine, node, copy = self.victim.engine, self.victim.engine.consensus, self._copy
         sender, fetch = engine._maintenance.sender._snapshot, engine._maintenance.fetch
@@ -456,10 +464,11 @@ class Insider(ServerFuzz):
         return self.take(intruder.forge(boot, chunks), intruder.address)
 
     def check(self) -> None:
-        """Stop the intruders, restart the replaced voter, and test whether the cluster recovers.
+        """Stop the malicious peers, restart the voter that one of them replaced, and test for
+        recovery.
 
-        A peer with the key is able to disrupt a cluster, so a stuck cluster is counted but is not a
-        failure.
+        A peer that has the cluster key can always disrupt a cluster. A cluster that does not
+        recover is therefore counted, but is not reported as a failure.
         """
         super().check()
         if self._replaced is not None:
@@ -521,7 +530,7 @@ INBOX = (
 TARGETS = (
     Target(
         "outsider",
-        "datagrams to a server from a peer without the key",
+        "datagrams sent to a server by a peer that lacks the cluster key",
         (*INBOX, "wire.endpoint.Endpoint._take_wrong_key_untrusted"),
         Outsider,
         per_seed=8_000,
@@ -530,7 +539,7 @@ TARGETS = (
     ),
     Target(
         "holder",
-        "messages to a server from a client with a credential",
+        "messages sent to a server by a client that has a credential",
         (*INBOX, "wire.endpoint.Endpoint._find_untrusted"),
         Holder,
         per_seed=8_000,
@@ -539,7 +548,7 @@ TARGETS = (
     ),
     Target(
         "insider",
-        "messages to a server from a peer with the key",
+        "messages sent to a server by a peer that has the cluster key",
         (*INBOX, "wire.codec.decode_untrusted", "wire.mark.decode_mark_untrusted"),
         Insider,
         per_seed=8_000,

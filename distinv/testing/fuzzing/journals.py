@@ -73,10 +73,10 @@ class _MemoryFiles(Files):
 
 @cache
 def _written(*, compacted: bool) -> dict[str, bytes]:
-    """Return the segments of a sample journal that has every kind of record.
+    """Return the segment files of a sample journal that contains every kind of record.
 
-    The compacted variant is compacted twice: first to drop its oldest segments, and then to drop
-    its whole log.
+    If `compacted` is true, the journal is compacted twice. The first compaction drops the oldest
+    segments, and the second drops all entries.
     """
     with TemporaryDirectory() as directory:
         journal = Journal(Path(directory), segment_bytes=_SEGMENT_BYTES)
@@ -192,7 +192,7 @@ class Journals(Fuzz):
 TARGETS = (
     Target(
         "journal",
-        "corrupted journal segments, which must raise CorruptLog or StorageError if unusable",
+        "corrupted journal files; the only errors allowed are CorruptLog and StorageError",
         (),
         Journals,
         per_seed=5_000,

@@ -227,7 +227,9 @@ class Links(Fuzz):
             self.now += 50_000
             honest.on_deadline(self.now)
             self._victim.on_deadline(self.now)
-        assert received.count(b"works") == 1, "an honest peer can no longer reach the victim"
+        assert received.count(b"works") == 1, (
+            "the fuzzed endpoint no longer receives messages from a well-behaved peer"
+        )
         self._victim.take_events()
 
     def sizes(self) -> dict[str, int]:
@@ -240,7 +242,7 @@ class Links(Fuzz):
 TARGETS = (
     Target(
         "links",
-        "datagrams and chunks from a malicious peer to an endpoint",
+        "datagrams and chunks that a malicious peer sends to an endpoint",
         (
             "wire.endpoint.Endpoint.receive_untrusted",
             "wire.endpoint.Endpoint._reject_version_untrusted",

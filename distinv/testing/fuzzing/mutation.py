@@ -41,10 +41,10 @@ _RAW = (
 )
 _DEPTHS = (3, 40, 500, 1_500, 20_000)
 _COPIES_MAX = 40_000
-"""Limit on the product of all repetition counts in one input.
+"""Limit on the total number of copies that nested repetitions may create in one input.
 
-Repeating 1,000 copies 1,000 times takes hundreds of megabytes before the input is truncated, which
-a campaign would report as a leak.
+Without a limit, 1,000 copies of 1,000 copies would use hundreds of megabytes. The fuzzer would
+report that as a memory leak.
 """
 
 
@@ -146,9 +146,9 @@ class Mutator:
             return self.mutate_bytes(data)
 
     def _change(self, tree: list[Any], copies_max: int) -> int:
-        """Replace, drop, repeat or swap one node at a random depth.
+        """Replace, drop, repeat or swap one random node of the tree.
 
-        Return the number of copies if the node was repeated, otherwise 1.
+        Return how many copies of the node were made, or 1 if the node was not repeated.
         """
         parent, at, copies = tree, self.below(len(tree)), 1
         while isinstance(parent[at], list) and parent[at] and self._random.random() < 0.8:

@@ -52,7 +52,9 @@ FABRICATED_ENTRIES = 400
 _ENTRY_US = 150_000
 """Time between entries, long enough for some reservations to expire."""
 DISK_EVERY = 10
-"""Every nth input is also installed on disk, which runs the same checks ten times slower."""
+"""One in this many snapshots is also installed on disk. That runs the same checks as in memory, but
+is ten times slower.
+"""
 _COUNTED = {
     **{f"{name}s": name for name in ("item", "location", "level", "key", "session")},
     **{name: name for name in ("reservations", "counts", "thresholds", "reversals")},
@@ -200,7 +202,7 @@ def _recompute_reserved(database: sqlite3.Connection) -> None:
 
 
 def _recompute_state(database: sqlite3.Connection, others: dict[str, Any]) -> None:
-    """Recompute the state row from the tables, then apply the overrides in `others`."""
+    """Recompute the store's summary row from its tables. Values in `others` override the result."""
     total = sum(
         contribution(label, *row)
         for table, label in _COUNTED.items()
@@ -220,7 +222,7 @@ def _invalid_state_fields(random: Random) -> dict[str, Any]:
 
 
 def head_of(data: bytes) -> SnapshotHead:
-    """Return a snapshot header that matches the file, as a forger would write it."""
+    """Return a forged snapshot header that is consistent with the given file contents."""
     state: StoreState | None = None
     try:
         with closing(opened(data)) as database:
@@ -278,7 +280,9 @@ class _Snapshots(Fuzz):
         _verify(data)
         if self._fed % DISK_EVERY == 0:
             on_disk = self._install_on_disk(data, head)
-            assert on_disk == (outcome != "refused"), "memory and disk disagree on validity"
+            assert on_disk == (outcome != "refused"), (
+                "the snapshot was accepted in memory but rejected on disk, or vice versa"
+            )
         return outcome
 
     def _install_in_memory(self, data: bytes, head: SnapshotHead) -> str:

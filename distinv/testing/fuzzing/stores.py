@@ -1,9 +1,11 @@
 """Fuzz targets for the commands, queries and log entries that reach the store.
 
-A command that raised while being applied would stop every server, and stop it again after each
-restart, because the command is already in the log. Only a command that may come from a later
-release stops a server deliberately, since newer servers might apply it. A leader running this
-release never appends such a command.
+Applying a command must never raise an exception. The command is already in the log, so the
+exception would stop every server, and would do so again after each restart.
+
+There is one deliberate exception. A server stops at a command that may come from a later release,
+because newer servers might apply that command. A leader that runs this release never appends such a
+command.
 """
 
 from __future__ import annotations
@@ -134,10 +136,10 @@ class _Queries(Decoding):
 
 
 class _Entries(Decoding):
-    """Applies payloads of committed entries. A payload that is not a batch has no commands.
+    """Fuzzes the state machine with the payloads of committed log entries.
 
-    Batches from a later release are skipped, because they stop a server by design
-    (`UpgradeNeeded`).
+    A payload that is not a valid batch is treated as containing no commands. The fuzzer skips
+    batches from a later release, because a server is meant to stop on them (`UpgradeNeeded`).
     """
 
     def __init__(self, seed: int) -> None:

@@ -53,7 +53,9 @@ class Target:
     stateful: bool = False
     """Whether the target is stateful, in which case a reproducer needs all earlier inputs."""
     cost: int = 1
-    """Relative cost of an input. A campaign over all targets divides the input count by it."""
+    """Relative cost of running one input. When all targets are fuzzed together, this target's
+    number of inputs is divided by its cost.
+    """
 
 
 class Decoding(Fuzz):
@@ -68,9 +70,10 @@ class Decoding(Fuzz):
         *,
         packed: bool = True,
     ) -> None:
-        """Set up the fuzzing of the function `take`, which may raise the exceptions in `allowed`.
+        """Prepare to fuzz the function `take`.
 
-        Set `packed` if the examples are encoded as MessagePack.
+        `allowed` lists the exceptions that `take` may raise. Set `packed` if the examples are
+        encoded as MessagePack.
         """
         self._mutator = Mutator(Random(seed), examples)
         self._examples = examples

@@ -159,10 +159,10 @@ class LogService(ABC):
         await anyio.to_thread.run_sync(shutil.rmtree, directory, True)
 
     def _take_port(self) -> int:
-        """Return a free TCP port.
+        """Reserve and return a free TCP port.
 
-        The UDP port with the same number stays bound, so that other services and `ReservedPorts`
-        skip it.
+        The port is reserved by binding the UDP port with the same number. Other services and
+        `ReservedPorts` then skip that number.
         """
         for _ in PORTS:
             port = secrets.choice(PORTS)

@@ -40,7 +40,7 @@ OPENING: Sequence[Operation] = (
     ("put_location", {"name": "hidden", "sellable": False}),
     ("receive", {"lines": [Line("A", 9), Line("B", 5, "back")]}),
 )
-"""Operations that create the default items and locations of a `Draw`, and some stock."""
+"""Operations that create some stock, and the items and locations that `Draw` uses by default."""
 
 OPTIONS = ("reason", "reference", "note", "occurred_at")
 """The keyword arguments that every command takes."""
@@ -55,7 +55,7 @@ class Result:
 
     receipt: Row
     value: Any
-    """The value that the client method of the last operation returns."""
+    """The value that the client would return for the last operation of the command."""
     subjects: Sequence[tuple[str, Row]] = Factory(list)
 
     @property
@@ -76,9 +76,11 @@ class ReferenceModel:
     ) -> None:
         self.state = State(limits or Limits(), protocol)
         self.changes: list[Row] = []
-        """Everything that a watch reports, without the tokens."""
+        """All changes that a watch should report, without their resume tokens."""
         self._keys: dict[str, tuple[object, int, Result]] = {}
-        """The payload, the time and the result of the command that used each key."""
+        """Maps each idempotency key to the payload, time and result of the command that used the
+        key.
+        """
 
     def query(self, name: str, /, **arguments: Any) -> Any:
         """Return the result of a query, or its error code as `{"code": ...}`."""
@@ -92,7 +94,7 @@ class ReferenceModel:
     def execute(
         self, operations: Sequence[Operation], key: str | None = None, actor: str = "till"
     ) -> Result:
-        """Apply all operations or none. Every command consumes a seq, unless it is a replay."""
+        """Apply the operations atomically. Every command gets a new seq, unless it is a retry."""
         payload = key and [_payload(*operation) for operation in operations]
         if key in self._keys and self._keys[key][0] == payload:
             return self._replay(self._keys[key][2])
@@ -149,10 +151,11 @@ class ReferenceModel:
     def example(
         self, name: str, draw: Draw, wanted: Callable[[Operation], bool] = lambda operation: True
     ) -> list[Operation]:
-        """Generate and execute an accepted `name` command, preceded by its prerequisites.
+        """Generate and execute a valid command of type `name`, after any commands that it depends
+        on.
 
-        Returns all executed commands. Raises AssertionError if no generated command is both
-        accepted and `wanted`.
+        Return all the commands that were executed. Raise AssertionError if no command can be found
+        that the model accepts and that satisfies `wanted`.
         """
         steps: list[Operation] = []
         # If the prerequisite does not help, an item or location is missing or closed.
@@ -193,9 +196,10 @@ class ReferenceModel:
             self._report_signals()
 
     def _start_clock(self, time_us: int) -> None:
-        """Give all existing records the log's first timestamp.
+        """Set the time of all existing records to the first timestamp in the log.
 
-        A log has no time until a leader writes one, so earlier records could not be dated.
+        These records have no time yet, because they were created before any leader wrote a
+        timestamp.
         """
         self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
         for number, row in self.state.reservations.items():
@@ -271,9 +275,9 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
 
 
 def _payload(name: str, arguments: Row) -> Row:
-    """Return the payload that a retry must match.
+    """Return the parts of a command that must be the same when the command is retried.
 
-    The payload does not depend on the note, or on the notation in which the lines were given.
+    A retry may have a different note, and may write the same lines in a different form.
     """
     about, own = _split(name, arguments)
     bound = signature(COMMANDS[name].run).bind(None, **own)

@@ -26,14 +26,16 @@ T = TypeVar("T")
 
 Row: TypeAlias = dict[str, Any]
 LevelKey: TypeAlias = tuple[str, str]
-"""SKU and location."""
+"""The key of a stock level: its SKU and its location."""
 Quantities: TypeAlias = dict[LevelKey, int]
 Unit: TypeAlias = tuple[str, int]
-"""Unit and scale."""
+"""A unit of measure, as its name and its scale."""
 Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
 
 _UNITS_SINCE = 3
-"""First protocol version in which unit changes affect reorder points, stocktakes and reversals."""
+"""First protocol version in which changing an item's unit also affects its reorder points,
+stocktakes and reversals.
+"""
 
 
 class Rejection(Exception):
@@ -49,25 +51,29 @@ class Rejection(Exception):
 
 @define
 class Effects:
-    """The effects of one command, or of one expiry."""
+    """The changes caused by one command, or by reservations that expire."""
 
     operations: list[Row] = Factory(list)
-    """Kind and metadata of each operation so far. The last entry is the running operation."""
+    """Kind and metadata of each operation that has started. The current operation comes last."""
     moved: Quantities = Factory(dict)
     """The change in `on_hand` of every level that was touched."""
     touched_by: set[int] = Factory(set)
-    """The indexes of the operations that touched a level."""
+    """The indexes of the operations that affected a stock level."""
     former_units: dict[str, int] = Factory(dict)
-    """For each SKU, the number of its previous units of measure when it was first touched."""
+    """Maps each affected SKU to the number of times that its unit had changed before this
+    command.
+    """
     entries: list[Row] = Factory(list)
     """The ledger entries."""
     subjects: list[tuple[str, Row]] = Factory(list)
-    """The other rows that a watch reports, each with the name of its table."""
+    """Changed rows other than stock levels, as (table name, row) pairs. Watches report these rows
+    too.
+    """
 
 
 @define(slots=False)
 class State:
-    """All tables, and the steps that several operations share."""
+    """The tables of the reference model, with helper methods that several operations use."""
 
     limits: Limits
     protocol: int
@@ -82,21 +88,29 @@ class State:
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
     last_ids: dict[str, int] = Factory(dict)
-    """The last id issued in each table. The entry for "seq" is the highest seq to be skipped."""
+    """The last id issued for each table. The special key "seq" makes the model skip all seqs up to
+    its value.
+    """
     counted_in: dict[tuple[int, str], tuple[str | None, int]] = Factory(dict)
     """The unit and scale of each stocktake line; older protocols record only the scale."""
     former_units: dict[str, tuple[Unit, ...]] = Factory(dict)
     reorder_points: dict[str, int] = Factory(dict)
     signals: dict[str, tuple[bool, bool]] = Factory(dict)
-    """Whether an item was last reported as low, and as out of stock."""
+    """For each item, two flags from the last report: whether stock was low, and whether it had run
+    out.
+    """
     reversed: dict[int, int] = Factory(dict)
     """Maps the seq of a reversed command to the seq of its reversal."""
     history: dict[int, Effects] = Factory(dict)
-    """The accepted commands by seq. Operations only read it, so all copies share it."""
+    """The effects of each accepted command, by seq. All copies of the state share this dictionary,
+    because operations never modify it.
+    """
     effects: Effects = Factory(Effects)
 
     def copy(self) -> State:
-        """Return a copy of the state for the next command, with no effects recorded yet."""
+        """Return a copy of the state on which the next command can run. The copy starts with empty
+        `effects`.
+        """
         fields: Row = {
             name: value.copy() if type(value) is dict and name != "history" else value
             for name, value in vars(self).items()
@@ -105,7 +119,7 @@ class State:
         return State(**fields)
 
     def report(self, table: str, row: Row) -> Row:
-        """Add a row to those that a watch reports for the running command."""
+        """Record a changed row, so that watches report it as an effect of the current command."""
         self.effects.subjects.append((table, row))
         return row
 
@@ -161,7 +175,11 @@ class State:
             self.effects.entries.append(entry | self.effects.operations[-1])
 
     def touch(self, key: LevelKey, delta: int = 0) -> Row:
-        """Update a level. Reserved units are summed from the reservations, so they cannot drift."""
+        """Update a stock level.
+
+        The reserved quantities are recomputed from the reservations each time, so the two always
+        agree.
+        """
         units = {"held": 0, "committed": 0}
         for row in self.reservations.values():
             if row["state"] in units:
@@ -262,7 +280,9 @@ class Draw:
         return self.one(None, "order", "invoice")
 
     def lines(self, quantities: Sequence[int] = (1, 2, 3), *, located: bool = False) -> list[Line]:
-        """Draw a few lines. If `located` is set, some of them specify their own location."""
+        """Generate a few random order lines. If `located` is true, some lines name their own
+        location.
+        """
         return [
             Line(
                 self.sku(),
@@ -433,7 +453,10 @@ def _draw_order(draw: Draw, state: State) -> Row:
 
 
 def _all_available(state: State, location: str) -> list[Line]:
-    """Return lines that empty a location, so that it or its items can be deleted."""
+    """Return order lines for all available stock at a location.
+
+    Removing that stock makes it possible to delete the location or its items.
+    """
     rows = _matching(list_levels(state), location=location)
     return [Line(row["sku"], row["available"]) for row in rows if row["available"]]
 
@@ -612,7 +635,7 @@ def fulfill(state: State, reservation: int) -> Row:
 
 
 def settle(state: State, row: Row, new_state: str, expires_at: int | None = None) -> Row:
-    """Store a reservation in a new state, and update its levels."""
+    """Change the state of a reservation, and update the stock levels that it affects."""
     row = row | {"state": new_state, "expires_at": expires_at, "version": state.seq}
     state.reservations[row["id"]] = row
     for key in _quantities(row):
@@ -625,7 +648,10 @@ def _deadline(state: State, ttl: float) -> int:
 
 
 def _open_reservation(state: State, reservation: int) -> Row:
-    """Return an open reservation. An overdue one counts as expired even before it is swept."""
+    """Return a reservation, or raise Rejection if it is closed or expired.
+
+    A reservation counts as expired as soon as its expiry time has passed.
+    """
     row = get_reservation(state, reservation)
     overdue = row["state"] == "held" and row["expires_at"] <= state.time_us
     if overdue or row["state"] == "expired":
@@ -720,7 +746,9 @@ def _open_count(state: State, count: int) -> Row:
 
 
 def _put_count(state: State, row: Row, recorded: Sequence[Row] = ()) -> Row:
-    """Store a stocktake, and report it with only the newly recorded lines."""
+    """Store a stocktake and report the change to watches. The report contains only the lines in
+    `recorded`.
+    """
     state.counts[row["id"]] = row = row | {"version": state.seq}
     return state.report("counts", row | {"lines": [*recorded]})
 

@@ -104,8 +104,8 @@ class Record:
             raise ConfigError(f"{path} is not a campaign record: {problem}") from None
         if found != header:
             raise ConfigError(
-                f"{path} was recorded with a different code version, injected bug, schedule or "
-                "settings, so its results do not apply; choose a new file"
+                f"cannot reuse the results in {path}, because they were recorded with different "
+                "code or options; choose a new file"
             )
         if torn:
             self._cut_to(sum(len(line) + 1 for line in whole))
@@ -216,7 +216,10 @@ def _run_chunk(
 
 
 def _chunks(seeds: range) -> list[range]:
-    """Split the seeds into aligned chunks, so that overlapping ranges share chunks."""
+    """Split the seeds into chunks at multiples of `CHUNK`.
+
+    Fixed boundaries let two overlapping seed ranges reuse each other's results.
+    """
     cuts = [seeds.start, *range((seeds.start // CHUNK + 1) * CHUNK, seeds.stop, CHUNK), seeds.stop]
     return [range(first, last) for first, last in itertools.pairwise(cuts)]
 
@@ -343,5 +346,8 @@ def _report(
         if drawn:
             kinds = ", ".join(f"{kind} {count:,}" for kind, count in began.items())
             print(f"{began.total():,} of {drawn:,} faults injected: {kinds}")
-        print(f"digest {digest.hexdigest()} (the same for code versions that behave identically)")
+        print(
+            f"digest {digest.hexdigest()} (compare digests to check that two code versions "
+            "behave identically)"
+        )
     return 1 if failed else 0

@@ -38,13 +38,13 @@ class CommandCall:
     issue: int
     """Position of the command in the client's submission order."""
     floor: HistoryPosition
-    """The latest history position that any client had observed when the call began."""
+    """The most recent position in the history that any client had seen before this call began."""
     protocol: int
     """The protocol version that the command requires."""
     agreed: int
-    """`History.agreed` when the call began."""
+    """The protocol version that the cluster had agreed on when the call began."""
     acquainted: object
-    """`History.acquainted()` when the call began."""
+    """The result of calling `History.acquainted` at the start of this call."""
 
 
 class History:
@@ -73,14 +73,15 @@ class History:
         self._digests: dict[int, str] = {}
         self._reported_failed: list[tuple[int, int]] = []
         self.leaders_protocols: Callable[[], Iterable[int]] = tuple
-        """Callback that returns the cluster's protocol version according to each serving leader.
+        """Callback that returns the protocol version in use by each leader.
 
-        Deposed leaders that still serve are included.
+        This includes old leaders that have been replaced but still serve requests.
         """
         self.acquainted: Callable[[], object] = lambda: None
-        """Callback that returns a token for the current set of server processes.
+        """Callback that tells whether every running server has heard from every cluster member.
 
-        The result is None unless each running server has heard from every member.
+        If so, the callback returns a value that identifies the current server processes. Otherwise
+        it returns None.
         """
         self.answers = 0
         self.reads = 0
@@ -99,7 +100,10 @@ class History:
         """Check that only one process ever leads in `ballot`. A restart counts as a new process."""
         first = self._leaders.setdefault(ballot, (node, boot))
         if first != (node, boot):
-            raise SafetyViolation(f"two leaders in ballot {ballot}: {first} and {(node, boot)}")
+            raise SafetyViolation(
+                f"two processes became leader with the same ballot {ballot}: {first} and "
+                f"{(node, boot)}"
+            )
 
     @property
     def ballots(self) -> int:
@@ -149,13 +153,16 @@ class History:
             )
         if self.hashes[position.index] != position.hash:
             raise SafetyViolation(
-                f"{who} installed a snapshot that conflicts with the applied entry {position.index}"
+                f"{who} installed a snapshot that does not match the log at entry {position.index}"
             )
 
     def _on_voters(self, who: str, entry: Entry) -> None:
         count = len(decode_voters(entry.payload).voters)
         if count % 2 == 0 or count > VOTERS_MAX:
-            raise SafetyViolation(f"{who} applied entry {entry.index} with {count} voters")
+            raise SafetyViolation(
+                f"{who} applied entry {entry.index}, which sets an invalid number of voters "
+                f"({count})"
+            )
 
     def on_end(self, who: str, store: StateMachine) -> None:
         """Check a server's entire store at the end of a run, including data that no client read."""
@@ -163,7 +170,7 @@ class History:
         digest = store.state_digest()
         if self._digests.setdefault(index, digest) != digest:
             raise SafetyViolation(
-                f"the state of {who} at entry {index} differs from other servers'"
+                f"at entry {index}, {who} has a different state than the other servers"
             )
         for problem in store.problems():
             raise SafetyViolation(f"{who} at entry {index}: {problem}")
@@ -189,10 +196,13 @@ class History:
         self.answers += 1
         what = f"{call.client} {session:x}:{number}"
         if (session, number) not in self.model.outcomes:
-            raise SafetyViolation(f"{what} was acknowledged, but no committed entry contains it")
+            raise SafetyViolation(
+                f"command {what} was acknowledged, but is not in any committed log entry"
+            )
         if (owner := self.model.owners[session]) != call.client:
             raise SafetyViolation(
-                f"{what} was acknowledged, but the ledger attributes it to {owner}"
+                f"command {what} was acknowledged, but its session belongs to another client, "
+                f"{owner}"
             )
         expected = self.model.outcomes[session, number]
         _compare(what, expected, outcomes.decode_outcome(outcome))
@@ -202,7 +212,8 @@ class History:
         if not expected.replayed:
             if seq <= call.floor[0]:
                 raise SafetyViolation(
-                    f"{what} has seq {seq}, but began after a client had observed {call.floor}"
+                    f"command {what} was assigned seq {seq}, although a client had already seen "
+                    f"position {call.floor} before the command was submitted"
                 )
             self._check_fifo(call, seq)
         self.observed = max(self.observed, (seq, 0))
@@ -213,11 +224,13 @@ class History:
         at = bisect(seqs, (call.issue, seq))
         if at and seqs[at - 1][1] >= seq:
             raise SafetyViolation(
-                f"{call.client} violates FIFO order: {seqs[at - 1]} precedes ({call.issue}, {seq})"
+                f"the commands of {call.client} ran out of order: command {seqs[at - 1][0]} got "
+                f"seq {seqs[at - 1][1]}, but the later command {call.issue} got seq {seq}"
             )
         if at < len(seqs) and seqs[at][1] <= seq:
             raise SafetyViolation(
-                f"{call.client} violates FIFO order: ({call.issue}, {seq}) precedes {seqs[at]}"
+                f"the commands of {call.client} ran out of order: command {call.issue} got seq "
+                f"{seq}, but the later command {seqs[at][0]} got seq {seqs[at][1]}"
             )
         seqs.insert(at, (call.issue, seq))
 
@@ -230,16 +243,16 @@ class History:
         if call.protocol > PROTOCOL_VERSIONS[1]:
             return
         if call.protocol <= call.agreed:
-            why = f"the cluster had agreed on protocol {call.agreed}"
+            why = f"the cluster had already switched to protocol {call.agreed}"
         elif "does not answer" not in message:
-            why = f"no server is too old: {message}"
+            why = f"all servers are up to date, but the error says: {message}"
         elif call.acquainted is not None and call.acquainted == self.acquainted():
-            why = "every server had heard from all the others"
+            why = "every server already knew the versions of all the others"
         else:
             return
         raise SafetyViolation(
-            f"{call.client} got VersionMismatch for a command of protocol {call.protocol}, "
-            f"but {why}"
+            f"{call.client} got an unexpected VersionMismatch for a command that needs protocol "
+            f"{call.protocol}: {why}"
         )
 
     def on_unavailable(self, session: int, number: int) -> None:
@@ -253,24 +266,28 @@ class History:
             outcome = self.model.outcomes.get((session, number))
             if outcome is not None:
                 raise SafetyViolation(
-                    f"{session:x}:{number} was reported as failed, but took effect: "
-                    f"{outcome.receipt}"
+                    f"command {session:x}:{number} took effect although the client was told that "
+                    f"it had failed: {outcome.receipt}"
                 )
 
     def on_read(
         self, client: str, what: LevelKey | int, floor: HistoryPosition, seq: int, answer: object
     ) -> None:
-        """Check a read of a level's quantities or of a reservation's state.
+        """Check the result of reading a stock level or a reservation.
 
-        The result must be correct for `seq`, at a history position no earlier than `floor`.
+        The result must match the state at `seq`. It must also be at least as recent as the history
+        position `floor`.
         """
         self.reads += 1
         if seq < floor[0]:
             raise SafetyViolation(
-                f"stale read: {client} read seq {seq} after a client had observed {floor}"
+                f"stale read: {client} read data at seq {seq}, although a client had already "
+                f"seen the later position {floor}"
             )
         if seq > self.model.seq:
-            raise SafetyViolation(f"{client} read seq {seq}, which is not committed")
+            raise SafetyViolation(
+                f"{client} read data at seq {seq}, but that seq has not been committed"
+            )
         states = self.model.states_at(what, seq)
         ends = [position for position, _ in states[1:]] + [(seq + 1, 0)]
         positions = [
@@ -280,7 +297,8 @@ class History:
         ]
         if not positions:
             raise SafetyViolation(
-                f"{client} read {what} = {answer} at seq {seq}, expected one of {states}"
+                f"{client} read {what} at seq {seq} and got {answer}, but the possible values "
+                f"are {states}"
             )
         self.observed = max(self.observed, (seq, 0), positions[0])
 
@@ -301,4 +319,6 @@ def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> No
         got = answer.seq, answer.code, answer.replayed
         wanted = expected.receipt["seq"], expected.code, expected.replayed
     if got != wanted:
-        raise SafetyViolation(f"{what} returned {got}, but the reference model gives {wanted}")
+        raise SafetyViolation(
+            f"command {what} returned {got}, but the reference model expects {wanted}"
+        )

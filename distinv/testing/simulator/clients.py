@@ -62,7 +62,9 @@ class SimClient(Process):
         self._random = Random(f"work {number} {world.seed} {world.plan.stream}")
         self._calls: dict[int, CommandCall | _QueryCall] = {}
         self._commands: dict[int, PendingCommand] = {}
-        """The session's record of each pending write, from which its command number is read."""
+        """The session's `PendingCommand` for each write in progress. It provides the command
+        number.
+        """
         timeout_us = Random(f"patience {world.seed}").choice(_TIMEOUTS_US)
         self._deadline_us = world.plan.timeout_factor * world.timing.client_deadline_us
         self._timeout_us = timeout_us or self._deadline_us
@@ -70,7 +72,7 @@ class SimClient(Process):
         self.issued = 0
         """Number of commands submitted, across all restarts."""
         self.answered = 0
-        """Position in submission order of the latest command that has received a response."""
+        """The submission number of the latest command that has received a response."""
         self._keys = 0
         self._workload = Workload(
             self._random, world.history, any_command=world.seed >= LATER_SEEDS
@@ -84,13 +86,13 @@ class SimClient(Process):
         self._final: list[int] = []
         self.session: ClientSession | None = None
         self.key: bytes | None = None
-        """The cluster key that the client uses, directly or through its credential."""
+        """The cluster key that the client uses, or from which its credential was made."""
         self.denied = False
         """Whether the client has lost access until it restarts, for example by revocation."""
         self.predates_restore = False
-        """Whether the client has been running since before a restore.
+        """Whether the client was already running when the cluster was restored from a backup.
 
-        If such a client has observed lost history, servers must not serve it.
+        Servers must reject such a client if it has seen changes that the restore discarded.
         """
         self.winding_up = False
         self.final_done = False
@@ -143,7 +145,10 @@ class SimClient(Process):
         self.wake(world.now + 10)
 
     def _secret(self) -> bytes | Credential | None:
-        """Return the cluster key or a new credential, at random. Return None if unencrypted."""
+        """Choose at random whether the client uses the cluster key or a new credential.
+
+        Return the chosen secret, or None if the run is not encrypted.
+        """
         world = self.world
         self.key = world.key if world.plan.sealed else None
         random = Random(f"credential {self.who} {world.seed}")
@@ -275,7 +280,10 @@ class SimClient(Process):
         self.wake(self.world.now)
 
     def write_and_read(self) -> None:
-        """Submit another write and read after `wind_up`. `final_done` is set when both complete."""
+        """Submit one more write and one more read after `wind_up`.
+
+        `final_done` becomes true when both calls have completed.
+        """
         pending = self._final if self.alive else []
         self.final_done = False
         self.wind_up()
@@ -286,9 +294,10 @@ class SimClient(Process):
         self._incarnation, self.winding_up, self.who = 1, True, self.name
 
     def on_restore(self) -> None:
-        """Relax the checks on pending calls after a restore.
+        """Relax the checks on pending calls after the cluster is restored from a backup.
 
-        The responses to these calls may come from the restored cluster, whose history is shorter.
+        The restored cluster may answer these calls, and it has a shorter history than the client
+        has seen.
         """
         self.predates_restore = True
         for call in self._calls.values():
@@ -353,7 +362,8 @@ class SimClient(Process):
         if completion.error is not None:
             if isinstance(completion.error, HistoryMismatch) and not self.predates_restore:
                 raise SafetyViolation(
-                    f"{self.who} reported a lost history without a restore: {completion.error}"
+                    f"{self.who} raised HistoryMismatch although the cluster was not restored "
+                    f"from a backup: {completion.error}"
                 )
             if isinstance(completion.error, PermissionDenied) and self.denied:
                 self._restart_with_new_credential()
@@ -377,7 +387,10 @@ class SimClient(Process):
             self._on_answer(call, completion.value)
 
     def _is_excused(self, error: Exception) -> bool:
-        """Return whether a restore explains the error. A restore never explains a plain timeout."""
+        """Return whether `error` is an expected result of restoring the cluster from a backup.
+
+        An ordinary timeout is never expected.
+        """
         return self.predates_restore and isinstance(error, HistoryMismatch | OutcomeUnknown)
 
     def _restart_with_new_credential(self) -> None:

@@ -26,7 +26,9 @@ class Disk:
         self._synced: Callable[[int], None] = lambda write_id: None
         self._syncing = False
         self._staged: list[tuple[int, int]] = []
-        """The writes that are not durable yet, each as its ids in the engine and in the storage."""
+        """The writes that are not durable yet, as pairs of the engine's write id and the storage's
+        write id.
+        """
         self.stalled_until = 0
         self.full_until = 0
         self.rotten = False

@@ -1,10 +1,11 @@
-"""The fault budget: limits on disk loss and vote removal that keep the liveness check fair.
+"""Limits on how many disks and voters the simulator may take away from a cluster.
 
-A cluster cannot make progress without a majority of its voters. The simulator can therefore require
-progress only if a majority keeps its disks, both in every voter set that some server considers
-active and in every set that may follow. A corrupted disk counts as lost from the moment of
-corruption: its server keeps running, voting and taking part in reconfigurations, but cannot
-restart.
+A cluster cannot make progress without a majority of its voters. The simulator may therefore require
+progress only if a majority of the voters keep their disks. This must hold for every voter set that
+any server considers active, and for every voter set that may come next.
+
+A corrupted disk counts as lost immediately. The affected server keeps running, voting and taking
+part in voter changes, but it cannot restart.
 """
 
 from __future__ import annotations
@@ -33,7 +34,9 @@ class FaultBudget:
         self._servers = servers
         self._limits = limits
         self._evicts = evicts
-        """Whether the run is long enough for leaders to replace or evict silent voters."""
+        """Whether the run lasts long enough for a leader to replace or evict unresponsive
+        voters.
+        """
         self._lost: list[NodeId] = []
         """Ids of servers whose disks were lost."""
         self._removed: list[NodeId] = []
@@ -42,7 +45,10 @@ class FaultBudget:
     # --- fault phase --------------------------------------------------------------------------
 
     def may_lose(self, server: SimServer, *, rots: bool = False) -> bool:
-        """Return whether the server may lose its disk, now or (with `rots`) at its next start."""
+        """Return whether the fault budget allows the server to lose its disk.
+
+        If `rots` is true, the disk would be corrupted now and lost when the server next starts.
+        """
         sets = self.sets()
         if not sets or not server.disk.last_index:
             return False
@@ -61,12 +67,12 @@ class FaultBudget:
         )
 
     def may_remove(self, server: SimServer) -> bool:
-        """Return whether the server's removal from the voters may be requested.
+        """Return whether the simulator may ask the cluster to remove this server from the voters.
 
-        If one of three voters has a corrupted disk, removing another could leave the corrupted one
-        as the only voter, and its next crash would stop the cluster. Removal is also unsafe while a
-        leader still considers a server with a lost disk reachable, because that server could be
-        promoted as the replacement.
+        Removal is unsafe in two cases. First, suppose that one of three voters has a corrupted
+        disk. Removing another voter could make the corrupted server the only voter, and its next
+        crash would stop the cluster. Second, a leader may not have noticed yet that a server lost
+        its disk. The leader could then promote that server to replace the removed voter.
         """
         if self._considered_reachable(self._lost):
             return False
@@ -86,9 +92,10 @@ class FaultBudget:
         )
 
     def _may_shrink(self, lost: Sequence[NodeId], removed: Sequence[NodeId]) -> bool:
-        """Return whether a majority stays healthy if removals and evictions shrink the voter set.
+        """Return whether most voters would still be healthy after removals and evictions.
 
-        This assumes the worst case: the smallest possible set, containing every unhealthy server.
+        This assumes the worst case, in which the voter set shrinks as far as possible and keeps
+        every unhealthy server.
         """
         eligible = {
             node for node in lost if node not in self._lost or self._considered_reachable([node])
@@ -107,10 +114,11 @@ class FaultBudget:
         return True
 
     def might_form_second_cluster(self, server: SimServer) -> bool:
-        """Return whether wiping this disk could let uninitialized servers form a second cluster.
+        """Return whether wiping this server's disk could lead to the creation of a second cluster.
 
-        That happens if there are as many uninitialized servers as they expect for a bootstrap. They
-        remember old ids for a while, so those ids count too.
+        Uninitialized servers create a cluster once they have found the expected number of servers.
+        The ids of wiped servers count toward that number, because peers remember old ids for a
+        while.
         """
         uninitialized = [
             each for each in self._servers if each is server or not each.disk.last_index
@@ -133,9 +141,9 @@ class FaultBudget:
             self._removed.append(server.node_id)
 
     def _left_after_removals(self, voters: Sequence[NodeId]) -> int:
-        """Return how many of these voters remain once all pending removals are done.
+        """Return how many of these voters will remain after all pending removals.
 
-        The result is 0 if all are removed, in which case another server replaces the last voter.
+        Return 0 if all of them are being removed. Another server then replaces the last voter.
         """
         stay = [voter for voter in voters if voter not in self._removed]
         return odd_voters(len(stay), self._limits.voters_max) if stay else 0
@@ -150,12 +158,15 @@ class FaultBudget:
     # --- liveness phase -----------------------------------------------------------------------
 
     def choose_quorum(self) -> list[SimServer]:
-        """Choose the servers to heal: a minimal quorum if that is safe, else all with intact disks.
+        """Choose the servers that recover when fault injection ends.
 
-        Servers that stay faulty may look healthy for long enough to be promoted, so they must never
-        be able to form a majority. The ids of lost disks count as faulty voters until they are
-        replaced. Pending removals matter too: five voters may shrink to three, two of which may
-        have just had their disks stall.
+        The result is the smallest possible quorum if that is safe. Otherwise it is every server
+        with an intact disk.
+
+        The remaining servers must never be able to form a majority, because they may look healthy
+        for long enough to be promoted. A voter that lost its disk counts as faulty until it is
+        replaced. Pending removals matter too: five voters may shrink to three, and two of those
+        three may have stalled disks.
         """
         intact = [server for server in self._servers if not server.disk.rotten]
         sets = self.sets()

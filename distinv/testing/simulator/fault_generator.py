@@ -37,11 +37,11 @@ MS = 1_000
 SERVER_EVENTS = 250
 """Events (datagrams and turns) per second that an idle server generates."""
 CALL_EVENTS, CALL_SERVER_EVENTS = 6, 4
-"""Number of events that a call generates: a fixed number, and a number for each server.
+"""Estimated cost of one client call: `CALL_EVENTS` events, plus `CALL_SERVER_EVENTS` per server.
 
-Half of the fixed number is caused by the watch. These two values and `SERVER_EVENTS` were measured
-in fault-free runs with 1 to 7 servers and 8 to 200 calls per second. They are accurate to within a
-third for most runs.
+The watch accounts for half of `CALL_EVENTS`. These values and `SERVER_EVENTS` were measured without
+faults, with 1 to 7 servers and 8 to 200 calls per second. For most runs, the error of the estimate
+is less than a third.
 """
 
 
@@ -68,9 +68,9 @@ _LENGTHS_US = (
     (2_200 * MS, 3_500 * MS),
 )
 _KINDS_FIT_US = 2_000 * MS
-"""The run length that the intervals in `_Draw.kinds` assume.
+"""The run length for which the fault intervals in `_Draw.kinds` were chosen.
 
-In shorter runs, the intervals are scaled down.
+Shorter runs use proportionally shorter intervals.
 """
 
 
@@ -117,15 +117,19 @@ def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ..
 
 
 LATER_SEEDS = 10_000_000
-"""First seed whose runs include the faults of `draw_later` and every kind of command.
+"""Seeds from this number upwards also use the newer faults (`draw_later`) and all command types.
 
-All default seeds are above this value. Tests and the manual use lower seeds, whose runs do not
-change when a fault or an operation is added.
+All default seeds are above this number. Tests and the manual use lower seeds, so that adding a
+fault or an operation does not change their runs.
 """
 
 
 def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, ...]:
-    """Generate the newer fault kinds from a separate generator, to keep other choices stable."""
+    """Generate the newer kinds of faults.
+
+    These use their own random generator, so that they do not change the other random choices of a
+    seed.
+    """
     names = tuple([f"server-{number}" for number in range(servers)])
 
     def some() -> tuple[str, ...]:
@@ -145,13 +149,17 @@ def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, .
 
 
 _Kind = tuple[float, int, int, Callable[[int], Fault]]
-"""A fault kind: (probability per run, bounds of the mean interval, factory that takes a time)."""
+"""Describes how to generate one kind of fault.
+
+The fields are the probability that a run uses this kind, the lower and upper bounds of the mean
+time between faults, and a function that creates a fault for a given time.
+"""
 
 
 class _Draw:
-    """Creates faults with this run's random parameters.
+    """Generates faults from the random parameters of one run.
 
-    Most of the faults end before the cluster is healed.
+    Most faults are timed to end before the fault phase does.
     """
 
     def __init__(self, random: Random, servers: int, clients: int, duration_us: int) -> None:

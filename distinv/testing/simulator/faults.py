@@ -59,7 +59,7 @@ class Crash(Fault):
 
 @frozen
 class PowerCut(Fault):
-    """All servers lose power at once, optionally after all disks but the leader's have stalled."""
+    """All servers lose power at once. Optionally, the followers' disks stall shortly beforehand."""
 
     down_us: tuple[int, ...]
     """Downtime of each server, by server number."""
@@ -71,9 +71,13 @@ class PowerCut(Fault):
     def __str__(self) -> str:
         downs = ", ".join(_ms(down) for down in self.down_us)
         if self.leader_us:
-            downs += f" (the leader for another {_ms(self.leader_us)})"
-        held = f" after follower disks stall for {_ms(self.held_us)}" if self.held_us else ""
-        return f"power cut{held}; the servers are down for {downs}"
+            downs += f" (the leader stays down {_ms(self.leader_us)} longer)"
+        held = (
+            f" after the followers' disks have stalled for {_ms(self.held_us)}"
+            if self.held_us
+            else ""
+        )
+        return f"the power fails{held}; the servers stay down for {downs}"
 
     def inject(self, run: Simulation) -> bool:
         if self.held_us:
@@ -170,8 +174,8 @@ class Trap(Fault):
 
     def __str__(self) -> str:
         return (
-            f"the next server to write a {self.writing!r} record crashes {self.how} and is down "
-            f"for {_ms(self.down_us)}"
+            f"the next server that writes a {self.writing!r} record will crash {self.how} and "
+            f"stay down for {_ms(self.down_us)}"
         )
 
     def inject(self, run: Simulation) -> bool:
@@ -195,25 +199,30 @@ class Trap(Fault):
         return self.writing == "birth" and isinstance(record, BootstrapRecord)
 
     def trigger(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
-        """React when the trap is triggered, just before `server` crashes."""
-        run.world.note(server.name, f"crashes {self.how} in a trap for {self.writing!r} records")
+        """Hook that runs when a write triggers this fault, just before `server` crashes."""
+        run.world.note(
+            server.name, f"crashes {self.how} (triggered by writing a {self.writing!r} record)"
+        )
 
 
 @frozen
 class Eclipse(Trap):
-    """The leader is muted until a follower makes a promise to a new candidate.
+    """Tests that a follower remembers its vote after a crash.
 
-    That follower then crashes. After its restart it hears the old leader again, while the candidate
-    is muted for a while. If the follower forgot its promise, or sent the promise before it was
-    durable, both leaders can commit.
+    The leader's messages are dropped until a follower promises its vote to a new candidate. That
+    follower then crashes and restarts. Now the old leader's messages get through again, and the
+    candidate's messages are dropped for a while. If the follower has forgotten its promise, both
+    leaders can commit entries. The same happens if the follower sent the promise before writing it
+    to disk.
     """
 
     dark_us: int
 
     def __str__(self) -> str:
         return (
-            f"the leader is muted for {_ms(self.dark_us)}; the first server to promise to "
-            f"another crashes {self.how} and is down for {_ms(self.down_us)}"
+            f"all messages from the leader are dropped for {_ms(self.dark_us)}; the first server "
+            f"that votes for another server will crash {self.how} and stay down for "
+            f"{_ms(self.down_us)}"
         )
 
     def inject(self, run: Simulation) -> bool:
@@ -234,7 +243,9 @@ class Eclipse(Trap):
             if other.node_id in owners:
                 for one in run.servers:
                     run.world.block(other.host, one.host, until)
-                run.world.note("network", f"{other.name} is muted for {_ms(self.dark_us)}")
+                run.world.note(
+                    "network", f"all messages from {other.name} are dropped for {_ms(self.dark_us)}"
+                )
 
 
 # --- membership -----------------------------------------------------------------------------------
@@ -403,12 +414,15 @@ class Cut(Fault):
 
 @frozen
 class Bridge(Fault):
-    """A bridge partition: the servers can reach only the hub, which may restart repeatedly."""
+    """A partition in which each server can reach only one central server, the hub.
+
+    The hub may also restart repeatedly.
+    """
 
     hub: str
     for_us: int
     restart_every_us: int
-    """Interval between restarts of the hub, or 0 for no restarts."""
+    """Time between restarts of the `hub` server, or 0 if that server does not restart."""
 
     def __str__(self) -> str:
         restarts = f" and restarts every {_ms(self.restart_every_us)}"
@@ -532,7 +546,10 @@ class Rot(Fault):
     """Relative position in the log, from 0 (first entry) to just below 1 (last entry)."""
 
     def __str__(self) -> str:
-        return f"an entry of {self.target} is corrupted on disk, at {self.fraction:.0%} of the log"
+        return (
+            f"a log entry is corrupted on the disk of {self.target}, {self.fraction:.0%} of the "
+            "way through the log"
+        )
 
     def inject(self, run: Simulation) -> bool:
         struck = False
@@ -541,7 +558,9 @@ class Rot(Fault):
                 continue
             index = server.disk.rot(self.fraction)
             if index:
-                run.world.note(server.name, f"has a bit flipped in entry {index} on disk")
+                run.world.note(
+                    server.name, f"suffers disk corruption: one bit of entry {index} is flipped"
+                )
                 struck = True
         return struck
 
@@ -560,7 +579,7 @@ class Jump(Fault):
         servers = run.servers_at(self.target)
         for server in servers:
             server.skew_us += self.by_us
-            run.world.note(server.name, f"has a clock jump of {self.by_us / 1_000_000:+.1f} s")
+            run.world.note(server.name, f"sees its clock jump by {self.by_us / 1_000_000:+.1f} s")
         return bool(servers)
 
 
@@ -586,7 +605,7 @@ class Ahead(Fault):
 
     def _set(self, run: Simulation, server: SimServer, by_us: int) -> None:
         server.skew_us += by_us
-        run.world.note(server.name, f"has a clock jump of {by_us / 1_000_000:+.1f} s")
+        run.world.note(server.name, f"sees its clock jump by {by_us / 1_000_000:+.1f} s")
 
 
 KINDS = tuple(

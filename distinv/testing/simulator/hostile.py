@@ -15,7 +15,9 @@ from distinv.entry import Ballot, NodeId
 
 
 class _Hostile:
-    """Base class that responds to every callback with `act` and requests a timer every 10 ms."""
+    """Base class of the misbehaving elections. It calls `act` on every callback, and sets a timer
+    every 10 ms.
+    """
 
     def __init__(self, context: ElectionContext) -> None:
         self.context = context

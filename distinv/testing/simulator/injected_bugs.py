@@ -59,7 +59,7 @@ def commit_before_sync() -> AbstractContextManager[None]:
 
 
 def truncate_matching() -> AbstractContextManager[None]:
-    """An Append truncates the log after its previous entry, even if the entries match."""
+    """A follower overwrites its log on every Append message, even if the existing entries match."""
 
     def adopt(node: Node, entries: tuple[Entry, ...]) -> None:
         if entries and node.log.last_index >= entries[0].index:
@@ -125,7 +125,7 @@ def ballot_forgotten() -> AbstractContextManager[None]:
 
 
 def old_set_forgotten() -> AbstractContextManager[None]:
-    """The old voters stop counting as soon as a voter change is appended."""
+    """A voter change takes effect without a majority of the old voters."""
 
     def indexes(membership: Membership, commit: int) -> list[int]:
         return list(membership._log.voter_indexes[-1:])
@@ -134,7 +134,7 @@ def old_set_forgotten() -> AbstractContextManager[None]:
 
 
 def released_too_early() -> AbstractContextManager[None]:
-    """A leaving server is released while only the leader knows that its removal is committed."""
+    """A departing server may stop before the followers know that its removal is committed."""
 
     def is_known(changes: Reconfiguration) -> bool:
         return changes._node.commit >= changes._node.log.voter_indexes[-1]
@@ -144,7 +144,7 @@ def released_too_early() -> AbstractContextManager[None]:
 
 @contextmanager
 def learner_promises_nothing() -> Iterator[None]:
-    """A server that is not a voter according to its own log never responds to candidates."""
+    """A server ignores candidates if its own log says that it is not a voter."""
 
     def unless_learner(send: Callable[[Node, Effect], None]) -> Callable[[Node, Effect], None]:
         def hold(node: Node, effect: Effect) -> None:
@@ -161,7 +161,9 @@ def learner_promises_nothing() -> Iterator[None]:
 
 
 def silent_keeps_its_seat() -> AbstractContextManager[None]:
-    """When the voter set shrinks, the lowest ids keep their votes, even if they are down."""
+    """When voters are removed, the servers with the lowest ids stay voters even if they are
+    down.
+    """
 
     def by_seat(members: Sequence[Member], leader: NodeId) -> list[Member]:
         return sorted(members, key=lambda each: (each.node != leader, each.node))
@@ -175,7 +177,7 @@ def clock_believed() -> AbstractContextManager[None]:
 
 
 def identity_check_ignored() -> AbstractContextManager[None]:
-    """A server ignores the reply when it checks whether another process has its id."""
+    """A starting server ignores the reply that says that its id is already in use."""
     return _replaced(
         DuplicateIdentity, "on_identity_conflict", lambda duplicates, claimed, address, now: None
     )
@@ -213,7 +215,7 @@ CANARY = "minority-decides"
 
 
 def terms_ignored() -> AbstractContextManager[None]:
-    """On a shared log, a batch takes effect regardless of its term."""
+    """On a shared log, servers apply a batch of commands without checking its term."""
     original = records.entry_of
 
     def entry_of(record: Any, envelope: Any, previous: Any, time_us: int, term: int) -> Entry:
@@ -272,4 +274,6 @@ EXPOSED_BY = {
     "twin-believed-alone": "copied-directory",
     "passed-on-and-denied": "leader-hidden-from-clients",
 }
-"""The schedule that exposes each bug that random faults rarely trigger."""
+"""Maps a bug to the schedule that exposes it. Only bugs that random faults rarely trigger are
+listed.
+"""

@@ -31,8 +31,8 @@ from distinv.wire.batch import (
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as a pair of numbers.
 
-The first is a seq. The second counts the log entries since that seq that caused reservations to
-expire.
+The first number is the seq of the latest command. Reservations can expire between commands, so the
+second number counts the later log entries that expired a reservation.
 """
 
 
@@ -45,7 +45,7 @@ class _Session:
     nonce: int
     name: str
     used_us: int
-    """Log time of the session's last command."""
+    """The log timestamp of the last command in this session."""
     last: int = 0
     closed: bool = False
 
@@ -59,7 +59,7 @@ class LogModel(ReferenceModel):
         """The operations and idempotency key of each command, by its encoded bytes."""
         self.position: HistoryPosition = (0, 0)
         self.positions: list[HistoryPosition] = []
-        """History position of each element of `changes`."""
+        """For each item of `changes`, the position in the history at which the change happened."""
         self.sessions: dict[int, _Session] = {}
         self.owners: dict[int, str] = {}
         """Client name of every session, including expired sessions."""
@@ -117,7 +117,10 @@ class LogModel(ReferenceModel):
         if session is None:
             return
         revoked = session.name in self._revoked and command.command
-        assert not revoked, f"a command from {session.name} follows its revocation in the log"
+        assert not revoked, (
+            f"the log contains a command that client {session.name} sent after its access was "
+            "revoked"
+        )
         if session.closed:
             return
         session.used_us = self.state.time_us
@@ -169,9 +172,11 @@ class LogModel(ReferenceModel):
         steps.append((self.position, value))
 
     def states_at(self, what: LevelKey | int, seq: int) -> list[tuple[HistoryPosition, Any]]:
-        """Return the (position, value) pairs that a level or reservation had during `seq`.
+        """Return every value that a stock level or a reservation had while the latest seq was
+        `seq`.
 
-        A level that was never used has zero quantities, and a nonexistent reservation is None.
+        Each value is paired with its position in the history. An unused stock level has zero
+        quantities, and a reservation that does not exist has the value None.
         """
         steps = self._steps.get(what, [])
         first = bisect(steps, (seq, 0), key=lambda step: step[0])

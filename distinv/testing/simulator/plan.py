@@ -28,7 +28,7 @@ ELECTIONS = ("bully", "ring")
 MULTICASTS = ("fanout", "group")
 SERVERS_MAX = 7
 EVENTS_FACTOR = 2
-"""Factor by which a run may exceed its event budget before the fault phase is cut short."""
+"""The fault phase ends early if a run has this many times more events than planned."""
 
 SLOW_SYNC_US = 100 * MS
 """Minimum sync time of a slow disk, such as an SD card or a rebuilding RAID array."""
@@ -46,7 +46,10 @@ LEFTOVERS = (
     "lossy",
     "stalled",
 )
-"""Permanent faults for servers outside the healed quorum. See `Simulation._leave_broken`."""
+"""The permanent faults that a server can get if it does not recover after the fault phase.
+
+See `Simulation._leave_broken`.
+"""
 
 
 @frozen
@@ -69,7 +72,7 @@ class Plan:
     born: bool
     """Whether the cluster is already bootstrapped, with the first entry on the voters' disks."""
     starts_us: int
-    """Period within which the servers start."""
+    """All initial servers start within this time after the run begins."""
     slow_disk: int
     """Number of the server whose disk is 100 times slower, or -1 for none."""
     cancel: float
@@ -93,8 +96,8 @@ class Plan:
     events: int
     """Maximum number of events in the fault phase.
 
-    This bounds the few runs that have far more events than `fault_generator.draw_pace` expects,
-    such as those whose election floods the network.
+    A few runs have far more events than `fault_generator.draw_pace` expects, for example because an
+    election floods the network. This limit stops those runs.
     """
     late: tuple[int, ...]
     """Servers that start late, through an `Arrive` fault or in the liveness phase.
@@ -104,13 +107,20 @@ class Plan:
     keep: int
     """Number of recent entries that servers keep. A server further behind gets a snapshot."""
     evict_us: int
-    """Time after which a silent voter is replaced."""
+    """Time after which the leader replaces an unresponsive voter."""
     heal_all: bool
-    """Whether all servers heal. Otherwise only a minimal quorum does, and the rest stay faulty."""
+    """Whether all servers recover after the fault phase.
+
+    If false, only the smallest possible quorum recovers, and the other servers stay faulty.
+    """
     quorum: tuple[int, ...]
-    """The order in which servers are considered for the healed quorum."""
+    """The order in which servers are picked for the quorum that recovers after the fault phase."""
     leftovers: tuple[str, ...]
-    """Each server's permanent fault if it is outside the healed quorum, from `LEFTOVERS`."""
+    """For each server, the permanent fault that it gets if it does not recover after the fault
+    phase.
+
+    The values come from `LEFTOVERS`.
+    """
     faults: tuple[Fault, ...]
     stream: int = 0
     """Number of the random stream.
@@ -130,11 +140,11 @@ class Plan:
 
     @property
     def timeout_factor(self) -> int:
-        """Factor by which slow disks extend the timeouts for progress.
+        """Multiplier for the progress timeouts, which must be longer if the disks are slow.
 
-        An election takes four syncs, and a client's first command takes two more. Readmitting a
-        server that has promised a higher ballot takes another eight syncs and an election, and
-        there may be two such servers.
+        An election takes four disk syncs, and a client's first command takes two more. Up to two
+        servers may also have promised a higher ballot. Each of them needs eight more syncs and
+        another election to rejoin.
         """
         return 5 if self.sync_us >= SLOW_SYNC_US else 1
 
@@ -184,7 +194,10 @@ class Plan:
         return evolve(self, faults=kept)
 
     def options_from(self, whole: Plan) -> list[str]:
-        """Return the command-line options that turn the seed's plan, `whole`, into this one."""
+        """Return the command-line options that reproduce this plan.
+
+        `whole` is the unmodified plan for the same seed.
+        """
         options = [
             f"--set {name}={getattr(self, name)}"
             for name in SETTINGS

@@ -1,8 +1,8 @@
-"""The final fault of some runs: restoring the cluster from a backup while clients keep running.
+"""Restores the cluster from a backup while clients keep running. Some runs end with this fault.
 
-Every command acknowledged after the restore must be in the restored ledger, which the checkers
-verify once their history has been rewound. In addition, a watch that resumes from a lost token must
-fail, and new clients must be served.
+Three things must hold afterwards. The restored ledger must contain every command that is
+acknowledged after the restore. A watch must fail if it resumes from a change that the restore
+discarded. New clients must be served.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ Restore = Callable[[], None]
 
 
 def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
-    """Back up, run commands, restore, and run more commands. Return the failure, or "" if none."""
+    """Take a backup, run some commands, restore the backup, and run more commands.
+
+    Return a description of the failure, or "" on success.
+    """
     world, history = run.world, run.world.history
 
     def run_commands(clients: list[SimClient]) -> bool:
@@ -36,7 +39,7 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
         return random.sample(clients, random.randint(1, len(clients)))
 
     if not world.run_until(world.now + timeout_us, run.can_back_up):
-        return "liveness: the servers never become idle"
+        return "liveness: the servers never became idle, so no backup could be taken"
     index, restore = run.back_up(random)
     world.note("world", f"takes a backup at entry {index}")
     for _ in range(random.choice((1, 1, 4))):
@@ -45,7 +48,7 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
             if random.random() < 0.4:
                 client.crash()
         if not run_commands(some(run.clients)):
-            return "liveness: the clients are not served after the backup"
+            return "liveness: client commands did not complete after the backup"
     for client in some(run.clients):
         client.write_and_read()  # These calls are in flight when the servers stop.
     world.run_until(world.now + random.randrange(5 * MS), lambda: False)
@@ -55,7 +58,7 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
     in_flight_us = run.plan.latency_us + run.plan.reaction_us + 30 * run.plan.delay_us
     world.run_until(world.now + in_flight_us + 10 * MS, lambda: False)
 
-    world.note("world", f"is restored to entry {index}")
+    world.note("world", f"is restored from the backup taken at entry {index}")
     history.rewind(index)
     restore()
     for client in run.clients:
@@ -67,13 +70,13 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
     for _ in range(random.choice((0, 2, 6))):
         newcomer.crash()
         if not run_commands([newcomer]):
-            return "liveness: a new client is not served after the restore"
+            return "liveness: the commands of a new client did not complete after the restore"
     if not run_commands(run.clients):
-        return "liveness: a client from before the restore has a call that never completes"
+        return "liveness: a client that started before the restore is still waiting for a response"
     for client in run.clients:
         client.crash()
     if not run_commands(run.clients) or not world.run_until(
         world.now + timeout_us, lambda: all(client.idle for client in run.clients)
     ):
-        return "liveness: the restarted clients are not served after the restore"
+        return "liveness: the commands of the restarted clients did not complete after the restore"
     return next((f"liveness: {each}" for c in (*run.clients, newcomer) for each in c.problems), "")

@@ -49,9 +49,9 @@ class Until:
 
 @frozen
 class Heal:
-    """A script step that heals the given servers and leaves the others down.
+    """A script step that repairs the given servers and leaves the others down.
 
-    The script continues once all client work has finished.
+    The script continues once all client calls have finished.
     """
 
     servers: tuple[SimServer, ...]
@@ -76,7 +76,9 @@ class Schedule:
     script: Callable[[Scenario], Script]
     servers: int
     late: tuple[int, ...]
-    """Servers that the script starts itself. The others begin as a bootstrapped cluster."""
+    """The servers that the script starts itself. All other servers already form a cluster when the
+    run begins.
+    """
 
     @property
     def summary(self) -> str:
@@ -117,14 +119,17 @@ class Scenario:
         self._script = schedule.script(self)
         self._awaited: Until | Heal | None = next(self._script, None)
         self.healing: tuple[SimServer, ...] | None = None
-        """The servers to heal, once the script has yielded `Heal`."""
+        """The servers named in the script's `Heal` step, or None until the script reaches that
+        step.
+        """
 
     # --- interface for the simulation ---------------------------------------------------------
 
     def play(self) -> None:
-        """Run the script up to its `Heal` step or, on the second call, to its end.
+        """Run the script. The first call stops at the `Heal` step, and the second call runs the
+        rest.
 
-        Raise SituationMissed or Overdue if a condition times out.
+        Raise SituationMissed or Overdue if the script times out waiting for a condition.
         """
         if self.healing is not None:
             self._awaited = next(self._script, None)
@@ -158,7 +163,7 @@ class Scenario:
         return Until(what, holds, within_us)
 
     def eventually(self, what: str, holds: Callable[[], object]) -> Until:
-        """Wait for a condition that the servers must satisfy despite the current faults."""
+        """Wait for a condition that must become true even while the current faults are active."""
         return Until(what, holds, is_required=True)
 
     def sleep(self, us: int, unless: Callable[[], object] = lambda: False) -> Until:
@@ -193,7 +198,7 @@ class Scenario:
     def copy_one(self) -> Generator[Until, None, tuple[SimServer, SimServer]]:
         """Return a random server and a copy of it, made after the server has applied entries."""
         original = self.random.choice(self.servers)
-        yield self.until("the original has applied entries", lambda: original.applied > 2)
+        yield self.until("the server has applied some log entries", lambda: original.applied > 2)
         yield self.sleep(self.random.randrange(300 * MS))
         return original, self.run.copy_of(original)
 
@@ -229,13 +234,17 @@ class Scenario:
         return next((each for each in self.servers if each.alive and each.node_id == home), None)
 
     def forwarded(self, server: SimServer) -> set[Key]:
-        """Return the undecided commands that the server has forwarded to its leader."""
+        """Return the commands that the server has forwarded to its leader and is still waiting
+        for.
+        """
         return (
             set() if server.engine is None else set(server.engine.client_handler._forwarder.waiting)
         )
 
     def durable_promise(self, server: SimServer) -> Ballot:
-        """Return the server's durable promise, or `NO_BALLOT` while a promise is being written."""
+        """Return the ballot that the server has promised, or `NO_BALLOT` if the promise is not on
+        disk yet.
+        """
         node = self.node(server)
         durable = node.promise_write_id <= node.durability.durable_write_id
         return node.promised if durable else NO_BALLOT
@@ -309,7 +318,7 @@ class Scenario:
             self.world.lossy[source.host, target.host] = 0.0
 
     def join(self) -> None:
-        """Remove all partitions and clogs."""
+        """Remove all network partitions, and stop holding back datagrams."""
         self.log("the network heals")
         self.world.heal_network()
 

@@ -40,40 +40,49 @@ def _schedule(
 def unsynced_change(stage: Scenario) -> Script:
     """A sole voter loses power before it has synced its change from one voter to three.
 
-    The new servers have the change on disk, but the leader does not. According to their logs they
-    are two of three voters, but they have no votes in the previous voter set. When the original
-    voter restarts, it knows nothing of the change and commits entries on its own.
+    The two new servers have the voter change on disk, but the leader does not. The new servers
+    therefore believe that they are two of three voters, although they had no vote before the
+    change. When the original voter restarts, it knows nothing of the change and commits entries on
+    its own.
     """
     alone, *newcomers = stage.servers
     yield stage.until("the sole voter leads", lambda: alone.leads)
     for server in newcomers:
         stage.run.start(server)
-    yield stage.until("the leader has appended the change", lambda: stage.is_changing(alone))
+    yield stage.until(
+        "the leader has appended the voter change to its log", lambda: stage.is_changing(alone)
+    )
     alone.disk.stall(FOREVER_US)
     change = stage.node(alone).voters_index
     ballot = stage.node(alone).log.ballot_at(change)
-    stage.assume(len(stage.voter_ids(alone)) == 3, "the change goes from one voter to three")
+    stage.assume(
+        len(stage.voter_ids(alone)) == 3, "the new voter set has three members instead of one"
+    )
     knowing = stage.random.choice((newcomers, newcomers, newcomers[:1]))
     for server in newcomers:
         if server not in knowing:
             stage.silence(alone, server)
     names = " and ".join(server.name for server in knowing)
     yield stage.until(
-        f"the change is durable on {names}",
+        f"the voter change has been written to disk on {names}",
         lambda: all(stage.holds_durably(each, change, ballot) for each in knowing),
     )
     alone.crash(0)
-    stage.assume(alone.disk.last_index < change, "the change is not durable on the leader")
+    stage.assume(
+        alone.disk.last_index < change, "the leader has not written the voter change to disk"
+    )
     stage.join()
     yield stage.sleep(stage.random.randrange(300 * MS, 1_500 * MS))
     stage.partition([alone])
     alone.disk.stalled_until = 0
     stage.run.start(alone)
-    yield stage.until("the sole voter leads again", lambda: alone.leads)
+    yield stage.until("the original voter has become the leader again", lambda: alone.leads)
     yield stage.sleep(stage.random.randrange(500 * MS))
     stage.join()
     yield Heal(tuple(stage.servers))
-    yield stage.until("all servers agree on three voters", lambda: stage.agrees(stage.servers, 3))
+    yield stage.until(
+        "all servers agree that there are three voters", lambda: stage.agrees(stage.servers, 3)
+    )
 
 
 @_schedule("swap-and-election", servers=4)
@@ -96,7 +105,7 @@ def swap_and_election(stage: Scenario) -> Script:
     kept, goes = stage.random.sample([v for v in stage.voters(leader) if v is not leader], 2)
     wanted = tuple(sorted([leader.node_id, kept.node_id, newcomer.node_id]))
     leader.change_vote(goes.node_id, votes=False)
-    yield stage.until("the swap is appended", lambda: stage.is_changing(leader))
+    yield stage.until("the leader has appended the voter change", lambda: stage.is_changing(leader))
     stage.assume(
         stage.voter_ids(leader) == wanted, f"{newcomer.name} replaces {goes.name} as a voter"
     )
@@ -107,7 +116,8 @@ def swap_and_election(stage: Scenario) -> Script:
         stage.silence(leader, goes)
         stage.silence(leader, newcomer)
         yield stage.until(
-            f"{kept.name} has stored the swap", lambda: stage.holds_durably(kept, index, ballot)
+            f"{kept.name} has written the voter change to disk",
+            lambda: stage.holds_durably(kept, index, ballot),
         )
     stage.partition([leader, newcomer] if how == "with the newcomer" else [leader])
     yield stage.until(
@@ -117,45 +127,52 @@ def swap_and_election(stage: Scenario) -> Script:
     yield stage.sleep(stage.random.randrange(1_000 * MS))
     stage.join()
     yield Heal(tuple(stage.servers))
-    yield stage.until("all servers agree on three voters", lambda: stage.agrees(stage.servers, 3))
+    yield stage.until(
+        "all servers agree that there are three voters", lambda: stage.agrees(stage.servers, 3)
+    )
 
 
 @_schedule("leavers-switched-off", servers=5)
 def leavers_switched_off(stage: Scenario) -> Script:
     """After a change from five voters to three, the removed servers stop and the leader crashes.
 
-    One of the three remaining voters has never seen the change. It must still be able to make
-    progress with the other survivor, because a removal is confirmed only when the removed server is
-    no longer needed.
+    Two voters survive, and one of them has never received the voter change. The two must still make
+    progress, because the cluster confirms a removal only when it no longer needs the removed
+    server.
     """
     yield stage.wait_for_leader()
     leader = stage.leader
     assert leader is not None
     stage.assume(len(stage.voters(leader)) == 5, "there are five voters")
     leaver = stage.random.choice([each for each in stage.servers if each is not leader])
-    yield stage.until("the leaving server is running", lambda: leaver.engine)
+    yield stage.until("the server that will leave the cluster is running", lambda: leaver.engine)
     leaver.leave()
     yield stage.until(
-        "the change is appended",
+        "the voter change is appended",
         lambda: any(each.leads and stage.is_changing(each) for each in stage.servers),
     )
     leader = stage.leader
     assert leader is not None
     change = stage.node(leader).voters_index
     staying = [each for each in stage.voters(leader) if each is not leader]
-    stage.assume(len(staying) == 2, "the new set has three voters, including the leader")
-    stage.assume(leaver not in staying, "the leaving server is not in the new set")
+    stage.assume(
+        len(staying) == 2, "the new voter set consists of the leader and two other servers"
+    )
+    stage.assume(leaver not in staying, "the departing server is not in the new voter set")
     unaware = stage.random.choice(staying)
     stage.silence(leader, unaware)
     yield stage.until(f"{leaver.name} has left", lambda: leaver.left)
     stage.assume(
-        stage.node(unaware).voters_index < change, f"{unaware.name} has not seen the change"
+        stage.node(unaware).voters_index < change,
+        f"{unaware.name} has not received the voter change",
     )
     for server in stage.servers:
         if server not in staying:
             server.crash(0)
     yield Heal(tuple(staying))
-    yield stage.until("both servers agree on three voters", lambda: stage.agrees(staying, 3))
+    yield stage.until(
+        "both servers agree that there are three voters", lambda: stage.agrees(staying, 3)
+    )
 
 
 @_schedule("removed-while-one-is-down", servers=5)
@@ -173,7 +190,9 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
     # Crash the server with the lowest id, which would keep its vote if only ids counted.
     down = min(others, key=lambda each: each.node_id)
     removed = stage.random.choice([each for each in others if each is not down])
-    yield stage.until("all servers agree on five voters", lambda: stage.agrees(stage.servers, 5))
+    yield stage.until(
+        "all servers agree that there are five voters", lambda: stage.agrees(stage.servers, 5)
+    )
     down.crash()
     yield stage.sleep(2 * stage.world.timing.quorum_us)
     running = [each for each in stage.servers if each is not down]
@@ -198,49 +217,53 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
 def promoted_unaware(stage: Scenario) -> Script:
     """The leader crashes before a promoted server has learned of its promotion.
 
-    Majorities of the old and the new voter set commit a change from three voters to five. One old
-    voter and the second new voter never see the change. The leader and the first new voter then
-    crash. The second new voter is now needed for a quorum, so it must respond to candidates even
-    though it considers itself a learner.
+    The cluster commits a change from three voters to five. One old voter and one new voter never
+    receive the change. Then the leader and the other new voter crash. The surviving new voter still
+    considers itself a learner. It must respond to candidates anyway, because there is no quorum
+    without it.
     """
     newcomers = stage.servers[3:]
     yield stage.wait_for_leader()
     for server in newcomers:
         stage.run.start(server)
     yield stage.until(
-        "the change is appended",
+        "the voter change is appended",
         lambda: any(each.leads and stage.is_changing(each) for each in stage.servers),
     )
     leader = stage.leader
     assert leader is not None
     change = stage.node(leader).voters_index
-    stage.assume(len(stage.voters(leader)) == 5, "the new set has five voters")
+    stage.assume(len(stage.voters(leader)) == 5, "the new voter set has five members")
     others = [each for each in stage.servers if each not in (leader, *newcomers)]
     unaware, aware = stage.random.choice(others), stage.random.sample(newcomers, 2)
     promoted = aware.pop()
     for server in (unaware, promoted):
         stage.silence(leader, server)
     yield stage.until(
-        "the change is committed", lambda: leader.leads and stage.node(leader).commit >= change
+        "the voter change is committed",
+        lambda: leader.leads and stage.node(leader).commit >= change,
     )
     for server in (unaware, promoted):
         stage.assume(
-            stage.node(server).voters_index < change, f"{server.name} has not seen the change"
+            stage.node(server).voters_index < change,
+            f"{server.name} has not received the voter change",
         )
     for server in (leader, *aware):
         server.crash(0)
     rest = [*others, promoted]
     yield Heal(tuple(rest))
-    yield stage.until("the survivors agree on five voters", lambda: stage.agrees(rest, 5))
+    yield stage.until(
+        "the surviving servers agree that there are five voters", lambda: stage.agrees(rest, 5)
+    )
 
 
 @_schedule("promise-and-restart", servers=3)
 def promise_and_restart(stage: Scenario) -> Script:
-    """A server makes a promise to a new leader, restarts, and then hears only the old leader.
+    """A server votes for a new leader, restarts, and then hears only from the old leader.
 
-    The old leader was paused, and resumes as if nothing had happened. The new leader has the
-    promise that it needs, but is muted for a moment. If the restarted server helped the old leader
-    to commit anything, the two leaders would commit conflicting entries.
+    The old leader was paused, and resumes as if nothing had happened. The new leader has enough
+    votes, but its messages are dropped for a moment. The restarted server must not help the old
+    leader to commit anything, or the two leaders would commit conflicting entries.
     """
     yield stage.wait_for_leader()
     old = stage.leader
@@ -262,7 +285,9 @@ def promise_and_restart(stage: Scenario) -> Script:
             and stage.durable_promise(each).node not in (each.node_id, old.node_id, 0)
         ]
 
-    yield stage.until("one follower has made a durable promise to the other", promisers)
+    yield stage.until(
+        "one follower has voted for the other and written the vote to disk", promisers
+    )
     (promiser,) = promisers()
     (new,) = [each for each in others if each is not promiser]
     promiser.crash(0)
@@ -281,9 +306,10 @@ def promise_and_restart(stage: Scenario) -> Script:
 def copied_directory(stage: Scenario) -> Script:
     """A running server's directory is copied, and a second process starts from the copy.
 
-    The copy has the same id but an outdated log, so it would break the original's promises and
-    acknowledgements. On every start, its identity check must find the original and stop the copy
-    before it sends anything under that id. The original keeps running and raises an alarm.
+    The second process has the same server id but an outdated log, so it could contradict what the
+    first process has promised and acknowledged. Every time the second process starts, it must
+    detect the first one and stop before it sends anything under that id. The first process keeps
+    running and raises an alarm.
     """
     yield stage.wait_for_leader()
     original, copy = yield from stage.copy_one()
@@ -291,17 +317,24 @@ def copied_directory(stage: Scenario) -> Script:
     stage.disable_loss(original, copy)
     if stage.random.random() < 0.5:
         yield from stage.make_lead(stage.random.choice(stage.servers))
-    yield stage.until("the original has applied more entries", lambda: original.applied > copied)
+    yield stage.until(
+        "the original server has applied new entries since it was copied",
+        lambda: original.applied > copied,
+    )
     for _ in range(stage.random.randrange(1, 4)):
         stage.run.start(copy)
         yield stage.until(
-            "the copy has finished its identity check",
+            "the duplicate server has finished its startup identity check",
             lambda: copy.engine_started or not copy.alive,
         )
-        stage.check(not copy.engine_started, "the copy has not joined the cluster")
-        stage.check(copy.displaced, "the copy has stopped because of the original")
-        yield stage.eventually("the original has raised an alarm", lambda: original.alarms)
-        stage.check(original.engine and original.displaced is None, "the original is still running")
+        stage.check(not copy.engine_started, "the duplicate server has not joined the cluster")
+        stage.check(
+            copy.displaced, "the duplicate server has stopped because its id is already in use"
+        )
+        yield stage.eventually("the original server has raised an alarm", lambda: original.alarms)
+        stage.check(
+            original.engine and original.displaced is None, "the original server is still running"
+        )
         yield stage.sleep(stage.random.randrange(500 * MS))
     yield Heal(tuple(stage.servers))
 
@@ -315,26 +348,36 @@ def moved_directory(stage: Scenario) -> Script:
     """
     yield stage.wait_for_leader()
     moved = stage.random.choice(stage.servers)
-    yield stage.until("the server has applied entries", lambda: moved.applied > 2)
+    yield stage.until("the server has applied some log entries", lambda: moved.applied > 2)
     moved.crash()
     new = stage.run.copy_of(moved)
     stage.disable_loss(moved, new)
     stage.run.start(new)
-    yield stage.eventually("the new machine has joined the cluster", lambda: new.engine_started)
+    yield stage.eventually(
+        "the server on the new machine has joined the cluster", lambda: new.engine_started
+    )
     moved.engine_started, moved_to = False, moved.disk.last_index
-    yield stage.until("the new machine has applied more entries", lambda: new.applied > moved_to)
+    yield stage.until(
+        "the server on the new machine has applied new entries since the move",
+        lambda: new.applied > moved_to,
+    )
     stage.run.start(moved)
     yield stage.eventually(
-        "the old machine has finished its identity check",
+        "the server on the old machine has finished its startup identity check",
         lambda: moved.engine_started or not moved.alive,
     )
     stage.check(
         moved.displaced and not moved.engine_started,
-        "the old machine stopped without joining the cluster",
+        "the server on the old machine has stopped without joining the cluster",
     )
-    stage.check(new.engine and new.displaced is None, "the new machine is still running")
+    stage.check(
+        new.engine and new.displaced is None, "the server on the new machine is still running"
+    )
     yield Heal(tuple([each for each in stage.servers if each is not moved]))
-    stage.check(new.engine and new.displaced is None, "the new machine is running at the end")
+    stage.check(
+        new.engine and new.displaced is None,
+        "the server on the new machine is still running when the scenario ends",
+    )
 
 
 @_schedule("clock-ten-years-ahead", servers=3)
@@ -367,7 +410,9 @@ def clock_ten_years_ahead(stage: Scenario) -> Script:
     yield Heal(tuple(stage.servers))
     latest = EPOCH_US + stage.world.now + CLOCK_ERROR_MAX_US
     time_us = stage.world.history.time_us
-    stage.check(time_us < latest, f"the log's time {time_us} is not in the future")
+    stage.check(
+        time_us < latest, f"the latest timestamp in the log ({time_us}) is not in the future"
+    )
     for server in stage.servers:
         missing = [each for each in sessions if not server.knows_session(each)]
         stage.check(not missing, f"no session has expired on {server.name}")
@@ -377,14 +422,16 @@ def clock_ten_years_ahead(stage: Scenario) -> Script:
 def clocks_a_day_ahead(stage: Scenario) -> Script:
     """All clocks start a day ahead, are corrected, and later jump ahead again briefly.
 
-    The clocks always agree with each other. Log time cannot go backwards, but it must keep
-    advancing, or reservations would be held for an extra day and the run would not end. The later
-    jump is too brief to be accepted.
+    The clocks always agree with each other. The timestamps in the log cannot go backwards after the
+    correction, but they must keep advancing. Otherwise reservations would last an extra day, and
+    the run would not end. The second jump is so brief that the servers must ignore it.
     """
     for server in stage.servers:
         server.skew_us += DAY_US
     yield stage.wait_for_leader()
-    yield stage.until("the log has a timestamp", lambda: stage.world.history.time_us)
+    yield stage.until(
+        "the log contains an entry with a timestamp", lambda: stage.world.history.time_us
+    )
     for server in stage.servers:
         server.skew_us -= DAY_US
     stage.log("the clocks are corrected")
@@ -401,15 +448,19 @@ def clocks_a_day_ahead(stage: Scenario) -> Script:
     yield Heal(tuple(stage.servers))
     latest = EPOCH_US + stage.world.now + DAY_US + CLOCK_ERROR_MAX_US
     time_us = stage.world.history.time_us
-    stage.check(time_us < latest, f"the log's time {time_us} is not two days ahead")
+    stage.check(
+        time_us < latest,
+        f"the latest timestamp in the log ({time_us}) did not follow the two-day clock jump",
+    )
 
 
 @_schedule("copied-directory-unheard", servers=3)
 def copied_directory_unheard(stage: Scenario) -> Script:
-    """A copied server is partitioned during its identity check, and later meets the original.
+    """A duplicate of a server starts during a partition, and later meets the original server.
 
-    The copy passes the check and starts. Once the two processes can reach each other, the newer one
-    must stop, regardless of which one the other servers have heard from.
+    The duplicate passes its identity check, because it cannot reach any server. Once the two
+    processes can reach each other, the newer process must stop. It does not matter which process
+    the other servers have heard from.
     """
     yield stage.wait_for_leader()
     original, copy = yield from stage.copy_one()
@@ -418,14 +469,21 @@ def copied_directory_unheard(stage: Scenario) -> Script:
         stage.silence(server, copy)
         stage.silence(copy, server)
     copy.start()
-    yield stage.until("the copy has passed its identity check", lambda: copy.engine_started)
+    yield stage.until(
+        "the duplicate server has passed its startup identity check", lambda: copy.engine_started
+    )
     yield stage.sleep(stage.random.randrange(2_000 * MS))
-    stage.check(copy.displaced is None, "the copy has not detected the original yet")
+    stage.check(
+        copy.displaced is None,
+        "the duplicate server has not yet noticed that its id is already in use",
+    )
     stage.world.unblock(original.host, copy.host)
     stage.world.unblock(copy.host, original.host)
-    yield stage.eventually("the copy has stopped", lambda: copy.displaced)
-    yield stage.eventually("the original has raised an alarm", lambda: original.alarms)
-    stage.check(original.alive and original.displaced is None, "the original is still running")
+    yield stage.eventually("the duplicate server has stopped", lambda: copy.displaced)
+    yield stage.eventually("the original server has raised an alarm", lambda: original.alarms)
+    stage.check(
+        original.alive and original.displaced is None, "the original server is still running"
+    )
     yield Heal(tuple(stage.servers))
 
 
@@ -433,9 +491,9 @@ def copied_directory_unheard(stage: Scenario) -> Script:
 def disk_put_back(stage: Scenario) -> Script:
     """A follower's disk is rolled back, losing entries that the follower has acknowledged.
 
-    If it kept voting, it and a lagging follower could elect a leader that lacks an acknowledged
-    command. Instead it must rejoin with a new id, which takes over the vote of the old id. The
-    leader then crashes.
+    The follower must not keep its vote. Together with another lagging follower, it could elect a
+    leader that lacks an acknowledged command. It must instead rejoin with a new id, and the new id
+    must replace the old id as a voter. Finally, the leader crashes.
     """
     yield stage.wait_for_leader()
     server, copy = yield from stage.copy_one()
@@ -449,7 +507,7 @@ def disk_put_back(stage: Scenario) -> Script:
         (lagging,) = [each for each in stage.servers if each not in (leader, server)]
         stage.silence(leader, lagging)
     yield stage.until(
-        "the follower has acknowledged more entries",
+        "the follower has acknowledged new entries since its disk was copied",
         lambda: stage.verified(leader, server) > copied,
     )
     server.crash(0)
@@ -463,7 +521,7 @@ def disk_put_back(stage: Scenario) -> Script:
     )
     yield stage.eventually("the follower has a new id", lambda: server.node_id != old)
     yield stage.eventually(
-        "the new id has replaced the old id as a voter",
+        "the follower is a voter again under its new id",
         lambda: stage.agrees(stage.servers, 3) and server.node_id in stage.voter_ids(server),
     )
     leader.crash(0)
@@ -503,7 +561,10 @@ def leader_hidden_from_clients(stage: Scenario) -> Script:
     late_us = stage.random.randrange(300 * MS, 1_500 * MS)
     stage.world.clog(follower.host, leader.host, stage.world.now + late_us)
     client.submit_keyed(timeout_us=100 * MS)
-    yield stage.until("a forwarded attempt is delayed", lambda: stage.forwarded(follower) - before)
+    yield stage.until(
+        "the follower has forwarded a command over the slow link",
+        lambda: stage.forwarded(follower) - before,
+    )
     yield stage.sleep(200 * MS)
     client.crash()
     stage.run.start_client(client)

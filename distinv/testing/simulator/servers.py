@@ -68,7 +68,10 @@ class WatchedMachine(StateMachine):
         applied = super().apply(entry, build_results=build_results)
         if first and self.world.lines is not None:
             what = f"{len(applied)} commands" if applied else EntryKind(entry.kind).name.lower()
-            text = f"is the first to apply entry {entry.index} of term {entry.ballot.term}: {what}"
+            text = (
+                f"is the first server to apply entry {entry.index} (term {entry.ballot.term}, "
+                f"{what})"
+            )
             self.world.trace(self.who, text)
         return applied
 
@@ -87,7 +90,9 @@ class SimServer(Process):
         self._election = election
         self._multicast = multicast
         self._trigger = trigger
-        """Callback that returns the trap that a write triggers, if any."""
+        """Callback that is called for each write. It returns the `Trap` fault that the write
+        triggers, if any.
+        """
         plan = world.plan
         self.skew_us = self.random.randrange(-plan.skew_us, plan.skew_us + 1)
         slow = 100 if plan.slow_disk == number else 1
@@ -103,20 +108,20 @@ class SimServer(Process):
         self._incarnation = 0
         self._persisted = 0
         self._due = 0
-        """The engine's deadline as of the previous turn."""
+        """The time at which the engine last asked to be woken."""
         self._applied_at = 0
         self._crash_after: tuple[int, int] | None = None
-        """A pending crash, as (write id, downtime). The server crashes once that write is
+        """A scheduled crash, as a (write id, downtime) pair. The server crashes once that write is
         synced.
         """
         self.broken = ""
         """The reason why the server can never run again, or ""."""
         self._rolled_back = False
-        """Whether the disk is a copy, which may lack entries that were acknowledged later."""
+        """Whether the disk was replaced with an older copy, which may lack acknowledged entries."""
         self._identity_check: IdentityCheck | None = None
         """The identity check in progress, during which the server does nothing else."""
         self._pending_start: Callable[[], None] = lambda: None
-        """Callback that starts the engine with the state recovered by `start`."""
+        """Callback that starts the engine, using the state that `start` read from disk."""
         self.engine_started = False
         """Whether the server has passed its identity check and started its engine."""
         self.displaced: IdentityInUse | None = None
@@ -170,7 +175,7 @@ class SimServer(Process):
             self._enter()
         else:
             self._identity_check = self._make_identity_check(random)
-            world.note(self.name, "checks whether another process has its id")
+            world.note(self.name, "checks whether another process is using the same server id")
             self.wake(world.now + 10)
 
     def _endpoint(self, node: NodeId, boot: int, random: Random) -> Endpoint:
@@ -220,7 +225,9 @@ class SimServer(Process):
             keyring=self._keyring,
             backend=self._backend(),
         )
-        world.note(self.name, f"starts, log ends at {self.engine.node.log.last_index}")
+        world.note(
+            self.name, f"starts with a log that ends at entry {self.engine.node.log.last_index}"
+        )
         self.wake(world.now + 10)
 
     def _backend(self) -> Backend | None:
@@ -266,7 +273,7 @@ class SimServer(Process):
         A false detection is a safety violation, because it would cost the cluster a healthy voter.
         """
         if not self._rolled_back:
-            raise SafetyViolation(f"{self.name} wrongly concludes that its disk was rolled back")
+            raise SafetyViolation(f"{self.name} reported a disk rollback that never happened")
         self.world.note(self.name, "archives its data and restarts as a new server")
         self.lose_disk()
         self.start()
@@ -280,7 +287,7 @@ class SimServer(Process):
         return [log.voters_at(index).ids for index in log.voter_indexes if index >= floor]
 
     def format_as_voter(self, node_id: NodeId, entry: Entry) -> None:
-        """Format the disk as that of a voter that was just bootstrapped."""
+        """Initialize the disk so that this server is a voter in a newly created cluster."""
         self.node_id = node_id
         self._last_log = Log([entry], cache_bytes=0)
         self.disk.format([IdentityRecord(node_id, "shop"), EntryRecord(entry)])
@@ -303,7 +310,9 @@ class SimServer(Process):
         self.take_copy(copy)
 
     def restore(self, backup: Snapshot) -> Skip:
-        """Run the equivalent of `distinv restore`, and return the seqs and ids that it skips."""
+        """Restore a backup as `distinv restore` does. Return the seqs and ids that the new cluster
+        skips.
+        """
         world, head = self.world, backup.head
         self.node_id = node = world.random_id()
         voters = VoterSet("shop", world.random_id(), (Voter(node, self.name),))
@@ -381,7 +390,9 @@ class SimServer(Process):
             add = step == "add"
             what = make_box(keyring.offer(), key) if add else KeySeal(key).key_print
             refusal = engine.control.keys.change(step, what)
-            self.world.note(self.name, f"is asked to {step} a key: {refusal or 'done'}")
+            self.world.note(
+                self.name, f"receives a request to {step} a key (result: {refusal or 'done'})"
+            )
             self.wake(self.world.now)
 
     def record_key_drop(self, key: bytes) -> None:
@@ -533,7 +544,10 @@ class SimServer(Process):
             self.wake(self.world.now)
 
     def _crash_in_trap(self, incarnation: int, down_us: int) -> None:
-        """Crash in a trap, losing all unsynced writes, and restart after `down_us`."""
+        """Crash because a `Trap` fault was triggered, and restart after `down_us`.
+
+        All unsynced writes are lost.
+        """
         if incarnation == self._incarnation and not self.world.healed:
             self.crash(0)
             self.world.after(down_us, self._restart_after_trap)
@@ -556,17 +570,25 @@ class SimServer(Process):
         self.wake(self.world.now)
 
     def _check_deferral(self, engine: Engine, now: int) -> None:
-        """Check invariants 2 and 3 of `server/applier.py`.
+        """Check that the server is allowed to delay applying entries.
 
-        Invariant 1 is covered by the checks on the clients' histories.
+        These are invariants 2 and 3 of `server/applier.py`. The checks on client responses cover
+        invariant 1.
         """
         node, queues = engine.node, engine.queues()
         if node.state is not ServerState.FOLLOWER or node.leader is None:
-            raise SafetyViolation(f"{self.name} defers applying although it follows no leader")
+            raise SafetyViolation(
+                f"{self.name} delays applying entries, which only a follower with a known leader "
+                "may do"
+            )
         if queues["commands"] or queues["reads"] or queues["watchers"]:
-            raise SafetyViolation(f"{self.name} defers applying although a client is waiting")
+            raise SafetyViolation(
+                f"{self.name} delays applying entries although a client is waiting"
+            )
         if max(now, engine.deadline()) > self._applied_at + self.world.timing.heartbeat_us:
-            raise SafetyViolation(f"{self.name} defers applying for more than a heartbeat")
+            raise SafetyViolation(
+                f"{self.name} delays applying entries for longer than one heartbeat interval"
+            )
 
     def _check(self, engine: Engine, now: int) -> None:
         node = engine.consensus
@@ -575,7 +597,9 @@ class SimServer(Process):
         # conflict is a bug, because no disk has lost committed entries.
         if node.contradicting:
             others = ", ".join(sorted(node.name_of(each) for each in node.contradicting))
-            raise SafetyViolation(f"{self.name} has committed entries that conflict with {others}")
+            raise SafetyViolation(
+                f"the committed entries of {self.name} conflict with the entries of {others}"
+            )
         strategy = engine.multicaster.strategy
         if isinstance(strategy, GroupMulticast):
             strategy.check()
@@ -585,6 +609,6 @@ class SimServer(Process):
             stalled_us = node.durability.oldest_write_us(now)
             if stalled_us > node.dead_disk_us + STALL_GRACE_US:
                 raise SafetyViolation(
-                    f"{self.name} still leads although its disk has been stalled for "
-                    f"{stalled_us} us"
+                    f"{self.name} is still the leader although its disk has been stalled for "
+                    f"{stalled_us} µs"
                 )

@@ -1,12 +1,13 @@
 """Simulation on a shared log (`--set shared_log=True`), with the real relay and log worker.
 
-The plan's faults are injected as usual, and "the leader" means a server that clients are using. The
-connection to the in-memory log service is as unreliable as the plan's network: calls fail before or
-after taking effect, and records arrive late or twice. Some faults also affect the service (see
-`LogSimulation._inject`).
+Faults are injected as usual. A fault that targets the leader hits a server that clients are using
+instead. Some faults also affect the in-memory log service (see `LogSimulation._inject`). The
+connection to that service is as unreliable as the network: calls fail before or after taking
+effect, and records arrive late or twice.
 
-At the end of every fourth run the service loses records, and all servers must stop. Some other runs
-end with a restore of the service and the loss of all disks, which only the clients can detect.
+At the end of every fourth run the service loses records, and all servers must stop. In some other
+runs, the service is restored from a backup and all servers lose their disks. Only the clients can
+detect that loss.
 """
 
 from __future__ import annotations
@@ -246,10 +247,11 @@ class LogSimulation(Simulation):
         super()._leave_broken(server, fault)
 
     def _behind(self) -> list[SimServer]:
-        """Return the healed servers that are down or have not reached the latest seq.
+        """Return the servers that should have recovered, but are down or have not reached the
+        latest seq.
 
-        Log indexes are not compared, because empty records keep arriving and a server with a slow
-        disk would never catch up.
+        This compares seqs instead of log indexes. Empty records keep raising the log index, so a
+        server with a slow disk would never catch up.
         """
         seq = self.world.history.model.seq
         return [each for each in self._quorum if not each.engine or each.engine.machine.seq < seq]
@@ -264,7 +266,9 @@ class LogSimulation(Simulation):
         return True
 
     def back_up(self, random: Random) -> tuple[int, Restore]:
-        """Back up the log service's data. Record n corresponds to entry n + 1."""
+        """Back up the data of the log service. Record n of the service corresponds to log entry n +
+        1.
+        """
         backup = self.service.logs[_NAME].copy()
 
         def restore() -> None:
@@ -277,9 +281,9 @@ class LogSimulation(Simulation):
         return backup.last_index + 1, restore
 
     def _write_once_more(self, witness: RelayServer, timeout_us: int) -> bool:
-        """Write one more command, so that the records to be lost are not all empty.
+        """Write one more command, so that the rollback will lose at least one non-empty record.
 
-        A server cannot detect the loss of an empty record that follows a snapshot.
+        A server cannot detect the loss of an empty record that comes directly after a snapshot.
         """
         world, client = self.world, self.clients[0]
         client.final_done = False
@@ -292,10 +296,10 @@ class LogSimulation(Simulation):
         return done and not client.problems
 
     def _forget(self, random: Random) -> str:
-        """Roll the log back, and check that all servers stop.
+        """Make the shared log lose its latest records, and check that all servers stop.
 
-        One server is down while the records are written and lost, so it must learn of the loss from
-        its peers.
+        One server is down the whole time and never sees those records. It must learn of the loss
+        from its peers.
         """
         world, service, witness = self.world, self.service, self._relays(self._quorum[0].name)[0]
         for client in self.clients:
@@ -308,8 +312,8 @@ class LogSimulation(Simulation):
         earlier, timeout_us = service.logs[_NAME].copy(), self.plan.timeout_factor * PROGRESS_US
         self._restart(witness)
         if not self._write_once_more(witness, timeout_us):
-            return f"liveness: {witness.name} applies no new command after its restart"
-        world.note(_HOST, f"is rolled back to record {earlier.last_index}")
+            return f"liveness: {witness.name} did not apply any new command after it restarted"
+        world.note(_HOST, f"loses all records after record {earlier.last_index} in a rollback")
         service.fail_over(random.randrange(200 * MS))
         service.logs[_NAME], service.has_forgotten, world.history.has_forked = earlier, True, True
         if random.random() < 0.5:
@@ -322,5 +326,5 @@ class LogSimulation(Simulation):
             return [server.name for server in self._quorum if server.alive]
 
         if not world.run_until(world.now + timeout_us, lambda: not running()):
-            return f"safety: {running()} kept running although the log lost records"
+            return f"safety: the shared log lost records, but the servers {running()} did not stop"
         return ""

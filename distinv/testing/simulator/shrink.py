@@ -48,10 +48,11 @@ def failure_class(outcome: Outcome) -> str:
 
 
 class Shrinker:
-    """Shrinks the plan of the outcome `failed`, using `run` to execute candidate plans.
+    """Searches for a smaller plan that fails in the same way as the run `failed`.
 
-    `found` is called with each smaller failing run and the number of runs so far. `best` is the
-    smallest failing run so far.
+    The `run` callback executes a candidate plan. Whenever a smaller plan fails, the `found`
+    callback receives that run and the number of runs so far. The attribute `best` holds the
+    smallest failing run.
     """
 
     def __init__(
@@ -69,7 +70,9 @@ class Shrinker:
         self._whole = failed.plan
         self.best = failed
         self.numbers = tuple(range(len(failed.plan.faults)))
-        """Numbers of the remaining faults in the original plan."""
+        """The faults that are still in the plan, identified by their positions in the original
+        plan.
+        """
         self.runs = 0
 
     def shrink(self) -> Outcome:
@@ -87,7 +90,9 @@ class Shrinker:
     # --- steps --------------------------------------------------------------------------------
 
     def _accept(self, plan: Plan, numbers: tuple[int, ...], streams: int = STREAMS) -> bool:
-        """Keep this plan if any of the random streams reproduces the failure."""
+        """Run the plan with several random streams, and keep the plan if any run reproduces the
+        failure.
+        """
         for stream in (plan.stream, *(each for each in range(streams) if each != plan.stream)):
             if self.runs >= self._runs_max:
                 return False

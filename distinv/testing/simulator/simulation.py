@@ -1,4 +1,8 @@
-"""A simulated run: a fault phase, then a liveness phase in which a healed quorum must progress."""
+"""Runs one simulation in two phases.
+
+The first phase injects faults. In the second phase at least a quorum of servers recovers, and the
+cluster must make progress.
+"""
 
 from __future__ import annotations
 
@@ -45,9 +49,9 @@ from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.world import FOREVER_US, Process, World
 
 PROGRESS_US = 20_000_000
-"""Virtual time allowed for all work to finish after healing.
+"""Virtual time allowed for all work to finish after fault injection stops.
 
-Calls that began before healing may use up 10 s of this time.
+Calls that began earlier may take up to 10 s of this time.
 """
 
 EVENTS_MAX = 200_000
@@ -55,7 +59,9 @@ FLAP_US = 700_000
 COPIES_FROM = 100
 """Lowest server number for copies of servers. It is higher than all regular server numbers."""
 TARGET_TIMEOUT_US = 600_000
-"""Time that a fault waits for its target to exist, roughly the length of an election."""
+"""How long a fault is postponed if its target does not exist yet. An election takes about this
+long.
+"""
 TARGET_POLL_US = 50_000
 
 TIGHT = {
@@ -121,14 +127,14 @@ class Outcome:
     entries: int
     ended_us: int
     healed_us: int
-    """Virtual time at which the liveness phase began, or 0 if the run ended earlier."""
+    """Virtual time at which fault injection stopped, or 0 if the run ended before that."""
     lines: tuple[str, ...]
     struck: tuple[int, ...]
     """The faults that were injected, by their numbers in the plan."""
     missed: tuple[int, ...]
-    """The faults that found no target, by their numbers in the plan.
+    """The numbers of the faults that were skipped because their target did not exist.
 
-    Faults that are in neither `struck` nor `missed` were scheduled after the fault phase ended.
+    A fault that is in neither `struck` nor `missed` was due after fault injection had stopped.
     """
 
     def describe_plan(self) -> list[str]:
@@ -149,7 +155,7 @@ class Outcome:
         )
 
 
-_AFTER_FAULT_PHASE = "  (not injected: the fault phase ended first)"
+_AFTER_FAULT_PHASE = "  (not injected: the fault was due after fault injection had stopped)"
 
 
 class Simulation:
@@ -215,9 +221,11 @@ class Simulation:
         self._scenario = None if schedule is None else Scenario(schedule, self)
 
     def _acquainted(self) -> object:
-        """Implement `History.acquainted`.
+        """Identify the running server processes if each has heard from every member, or return
+        None.
 
-        A server counts as having heard from a peer once it has received that peer's beacon.
+        This is the callback for `History.acquainted`. A server has heard from a peer once it has
+        received a beacon from that peer.
         """
         servers = (*self.servers, *self.copies)
         engines = [server.engine for server in servers if server.engine is not None]
@@ -418,11 +426,13 @@ class Simulation:
 
     @property
     def _evicts(self) -> bool:
-        """Whether a leader has time to evict the healthy voters that it cannot reach."""
+        """Whether the run lasts long enough for a leader to evict voters that are healthy but
+        unreachable.
+        """
         return self.plan.evict_us < PROGRESS_US
 
     def _leave_broken(self, server: SimServer, fault: str) -> None:
-        """Give a server outside the healed quorum a permanent fault from `plan.LEFTOVERS`."""
+        """Give a permanent fault to a server that is not meant to recover. See `plan.LEFTOVERS`."""
         world, random = self.world, self._random
         others = [other for other in self.servers if other is not server]
         half = random.sample(others, len(others) // 2)
@@ -474,7 +484,9 @@ class Simulation:
         return not self._behind() and not self._unexpired()
 
     def _behind(self) -> list[SimServer]:
-        """Return the healed servers that can reach the leader but have not applied every entry."""
+        """Return the recovered servers that have not applied every entry although they can reach
+        the leader.
+        """
         last = len(self.world.history.hashes) - 1
         behind = [server for server in self._quorum if server.applied < last]
         if behind and any(server.leads for server in self.servers if server not in self._quorum):
@@ -482,9 +494,9 @@ class Simulation:
         return behind
 
     def _unexpired(self) -> list[int]:
-        """Return the ids of the reservations that have yet to expire.
+        """Return the ids of the reservations that still have to expire.
 
-        As long as the log has a timestamp, they must expire even if there are no further writes and
+        Once the log contains a timestamp, reservations must expire even if clients stop writing and
         the clocks are wrong.
         """
         model = self.world.history.model
@@ -499,15 +511,17 @@ class Simulation:
         ]
         leaders = [server.name for server in self.servers if server.leads]
         return (
-            f"leaders: {leaders}, waiting clients: {busy}, missing entry {last}: {behind}, "
-            f"unexpired reservations: {self._unexpired()}"
+            f"leaders: {leaders}; waiting clients: {busy}; servers that lack entry {last}: "
+            f"{behind}; unexpired reservations: {self._unexpired()}"
         )
 
     # --- restore phase, in some runs ------------------------------------------------------------
 
     @property
     def restores(self) -> bool:
-        """Whether the run ends with a restore, as half of the fully healed runs do."""
+        """Whether the run ends by restoring a backup. Half of the runs in which all servers recover
+        do so.
+        """
         seed = self.world.seed
         return self.plan.heal_all and seed % 2 == 1 and seed >= LATER_SEEDS
 

@@ -81,7 +81,10 @@ def run_seed(
     else:
         _print(outcome, again)
         if picture is not None:
-            print(f"{diagram} shows {picture.window}, with {picture.arrows} messages")
+            print(
+                f"wrote {diagram}, which shows {picture.arrows} messages in the time window "
+                f"{picture.window}"
+            )
     return 1 if outcome.failure else 0
 
 

@@ -27,17 +27,23 @@ class SimWatch:
         self._random = random
         self._watch = Watch()
         self._next = 0
-        """Index in the model's changes of the next change that the watch must receive."""
+        """The next change that the watch must receive, as an index into the model's list of
+        changes.
+        """
         self._saved: list[tuple[str, int]] = []
-        """Saved tokens, each with the index of the change that follows it."""
+        """The resume tokens that the client has saved. Each is paired with the index of the next
+        change.
+        """
         self._lost: list[str] = []
         """Tokens of changes that a restore has undone."""
         self._restored = False
         self._must_fail = False
-        """Whether the watch's current token was lost in a restore, so that the watch must fail."""
+        """Whether the watch must fail, because a restore has discarded the change at its current
+        position.
+        """
 
     def on_restore(self) -> None:
-        """Mark the tokens that a restore has invalidated."""
+        """Record which resume tokens became invalid when the cluster was restored from a backup."""
         kept = len(self._history.model.changes)
         self._lost = [token for token, end_index in self._saved if end_index > kept]
         self._restored, self._must_fail = True, self._next > kept
@@ -51,7 +57,9 @@ class SimWatch:
 
     @property
     def answered(self) -> bool:
-        """Whether the watch has had a response, so that its next query can long-poll."""
+        """Whether the watch has received a response. Only then may its next query wait for
+        changes.
+        """
         return self._watch.answered
 
     @property
@@ -69,7 +77,7 @@ class SimWatch:
                 return  # The server has not reached the token yet, so it cannot validate it.
             for event in self._watch.read(history):
                 if self._must_fail:
-                    self._fail("continued from a lost history")
+                    self._fail("resumed from a position that a restore had discarded")
                 token = parse_token(event.token)
                 position = token.seq, token.number
                 if isinstance(event, Change):
@@ -78,7 +86,9 @@ class SimWatch:
                 elif begins:
                     self._next = self._changes_up_to(position)
                 elif self._next != self._changes_up_to(position):
-                    self._fail(f"reached {position} without receiving {self._expected}")
+                    self._fail(
+                        f"skipped the change {self._expected} and advanced to position {position}"
+                    )
                 self._saved = [*self._saved[1 - _SAVED_MAX :], (event.token, self._next)]
                 self._history.observed = max(self._history.observed, position)
         except DistinvError as problem:

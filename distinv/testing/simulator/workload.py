@@ -64,7 +64,9 @@ class Workload:
         return WorkloadCommand(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)
 
     def _any(self) -> list[Operation]:
-        """Return any command of the reference model, so that new commands are covered too."""
+        """Return a command of any type that the reference model knows, including newly added
+        types.
+        """
         name = self._draw.one(*COMMANDS)
         return [(name, self._draw.arguments(name, self._history.model.state))]
 

@@ -67,10 +67,10 @@ class Process(ABC):
         self._turn_at = FOREVER_US
         """Time at which the process wants its next turn."""
         self._called_at = FOREVER_US
-        """Time of the next queued `_maybe_turn` call, which is never later than `_turn_at`."""
+        """Time at which `_maybe_turn` will next be called. This is never later than `_turn_at`."""
         self._called_then = FOREVER_US
-        """Time of a `_maybe_turn` call that is still queued, but was superseded by one due
-        sooner.
+        """Time of an obsolete `_maybe_turn` call. The call is still queued, but an earlier call has
+        replaced it.
         """
 
     def deliver(self, data: bytes, source: Address) -> None:
@@ -138,7 +138,7 @@ class World(EventQueue):
         self.healed = False
         self._processes: dict[Address, Process] = {}
         self._moved: dict[str, str] = {}
-        """Current host of each IP address that was reassigned during the run."""
+        """Maps each IP address that was reassigned during the run to the host that now has it."""
         self._given = 0
         self._blocked: dict[tuple[str, str], int] = {}
         self._clogged: dict[tuple[str, str], int] = {}
@@ -151,13 +151,13 @@ class World(EventQueue):
         self.key = self.first_key = self.random.randbytes(32)
         """The cluster key that a client is given when it starts, if the run is encrypted."""
         self.keys = [self.key]
-        """The cluster keys that a server with an empty disk gets."""
+        """The cluster keys that are given to a server when it starts with an empty disk."""
         self.next_key = Random(f"key {seed}").randbytes(32)
         """The key that a rotation switches to."""
 
     @property
     def seals(self) -> list[Seal]:
-        """Seals for all keys that this run may use."""
+        """A `Seal` for each encryption key that this run may use."""
         keys = [self.first_key, self.next_key]
         return (
             [seal_for(key, server=True) for key in keys] if self.plan.sealed else [seal_for(None)]
@@ -169,7 +169,7 @@ class World(EventQueue):
 
     @property
     def events(self) -> int:
-        """Number of datagrams delivered plus turns taken."""
+        """Total number of delivered datagrams and process turns."""
         return self.arrivals + self.turns
 
     @property

@@ -48,7 +48,9 @@ from distinv.transport.faulty import Cuts
 
 _DISK_BYTES = 128 << 20
 _DISK_BYTES_PER_S = 1 << 20
-"""Disk space per second of the campaign, ample so that the disk never fills by accident."""
+"""Disk space to allocate per second of run time. The amount is generous, so that the disk never
+fills by accident.
+"""
 _QUIET_S = 1.0
 """Time for which clients keep running after all faults have healed."""
 _NEED_OTHERS = (Kind.LEAVE, Kind.DISK_LOST)
@@ -306,7 +308,8 @@ class _Campaign:
         elif self._settings.servers < Limits().voters_min:
             impossible += _NEED_OTHERS
             reason = (
-                "with so few servers, the only voter may hold the only complete copy of the data"
+                "the cluster is so small that it has a single voter, which may be the only "
+                "server with all the data"
             )
             self._outcome.left_out |= dict.fromkeys(_NEED_OTHERS, reason)
         return tuple(kind for kind in self._settings.kinds if kind not in impossible)
@@ -316,7 +319,8 @@ class _Campaign:
         voters = {each.voters for each in statuses if not self._settings.log}
         if any(len(each) % 2 == 0 or len(each) > Limits().voters_max for each in voters):
             text = (
-                f"the number of voters must be odd and within the limit: {sorted(map(len, voters))}"
+                "the number of voters must be odd and must not exceed voters_max, but the "
+                f"servers report {sorted(map(len, voters))}"
             )
             self._outcome.problems.append(Problem("servers", text))
         found = [

@@ -49,7 +49,9 @@ def program_with(bug: str = "", *, twice: bool = False) -> Sequence[str]:
 
 
 def _repeat_records() -> None:
-    """Patch the log worker to precede about one record in five with a duplicate of a recent one."""
+    """Patch the log worker so that it appends a recent record again before about every fifth new
+    record.
+    """
     append = LogWorker._append
     earlier: deque[bytes] = deque(maxlen=20)
 

@@ -1,12 +1,12 @@
-"""The history checker, which verifies that a single order of commands explains every response.
+"""Checks that all responses in a history are consistent with a single order of commands.
 
-- Replaying all commands by seq in the reference model reproduces every response, every read and the
-  ledger.
-- Real-time order holds. A command that began after another call completed has a higher seq, and a
-  linearizable read sees at least every seq that was returned before it began.
+- Replaying all commands in seq order in the reference model reproduces every response, every read
+  and the ledger.
+- Real-time order holds. If a command begins after another call has completed, the command gets a
+  higher seq. A linearizable read sees every seq that was returned before the read began.
 - No acknowledged command is lost, and no command took effect twice.
 - Each client's commands took effect in submission order.
-- Every seq can be attributed to some command.
+- Every seq belongs to some command.
 
 The check takes O(n log n) time for n calls, or a few seconds for 100,000 calls.
 """
@@ -110,7 +110,7 @@ class _Checker:
     entries: dict[int, tuple[object, ...]] = field(factory=dict)
     """The ledger entries that the replay produced, by seq."""
     past: dict[LevelKey, list[tuple[int, int]]] = field(factory=dict)
-    """The (version, on_hand) history of each level."""
+    """For each stock level, all of its past values as (version, on_hand) pairs."""
     servers_compared: bool = False
 
     def can_replay(self) -> bool:
@@ -121,7 +121,7 @@ class _Checker:
         evidence = self.evidence
         if evidence.ledger.is_complete:
             return True
-        text = "the ledger was not read to the end, so lost commands cannot be detected"
+        text = "cannot check for lost commands, because only part of the ledger was read"
         if evidence.unplaced:
             text += f", and {len(evidence.unplaced)} commands have an unknown outcome"
         self._report("history", text)
@@ -149,11 +149,15 @@ class _Checker:
         call, answer = placement.call, placement.call.answer
         if placement.accepted != (not result.code):
             wanted = f"rejected with {result.code}" if result.code else "accepted"
-            self._report("answer", f"seq {placement.seq} should have been {wanted}", call)
+            self._report(
+                "answer", f"the command at seq {placement.seq} should have been {wanted}", call
+            )
         elif call.outcome == "accepted" and not answer.get("trimmed"):
             levels = _sorted_rows(map(_LEVEL, result.receipt["levels"]))
             if _sorted_rows(answer.get("levels", ())) != levels:
-                self._report("answer", f"the levels should have been {levels}", call)
+                self._report(
+                    "answer", f"the response should have reported the stock levels {levels}", call
+                )
         elif call.outcome == "refused":
             self._compare_rejection(call, result.receipt)
 
@@ -164,9 +168,15 @@ class _Checker:
         if answer.get("code") != error["code"]:
             self._report("answer", f"the error code should have been {error['code']}", call)
         elif "shortages" in answer and _sorted_rows(answer["shortages"]) != shortages:
-            self._report("answer", f"the shortages should have been {shortages}", call)
+            self._report(
+                "answer", f"the response should have reported the shortages {shortages}", call
+            )
         elif "current" in answer and answer["current"] != on_hand:
-            self._report("answer", f"the on-hand quantity should have been {on_hand}", call)
+            self._report(
+                "answer",
+                f"the response should have reported an on-hand quantity of {on_hand}",
+                call,
+            )
 
     def compare_ledger(self) -> None:
         """Check that the ledger contains exactly the entries of the accepted commands."""
@@ -179,7 +189,10 @@ class _Checker:
             if entries and not found:
                 self._report("lost", f"seq {seq} was acknowledged but is not in the ledger", call)
             elif found != entries:
-                text = f"the ledger has {found} at seq {seq}, but the replay gives {entries}"
+                text = (
+                    f"the ledger has {found} at seq {seq}, but the reference model expects "
+                    f"{entries}"
+                )
                 self._report("ledger", text, call)
             elif found and ledger.references[seq] != call.reference:
                 text = f"the ledger has the wrong reference {ledger.references[seq]!r} at seq {seq}"
@@ -195,13 +208,15 @@ class _Checker:
                 true = past[bisect(past, call.seq, lo=1, key=itemgetter(0)) - 1]
                 if (version, on_hand) != true:
                     text = (
-                        f"{sku} at {location} should have been {true[1]} (version {true[0]}) at "
-                        f"seq {call.seq}"
+                        f"the read at seq {call.seq} should have returned quantity {true[1]} and "
+                        f"version {true[0]} for {sku} at {location}"
                     )
                     self._report("read", text, call)
                     break
             if call.seq < call.arguments.get("min_seq", 0):
-                self._report("read", "the read is older than the requested min_seq", call)
+                self._report(
+                    "read", "the read returned data from before the requested min_seq", call
+                )
 
     # --- order ----------------------------------------------------------------------------------
 
@@ -217,14 +232,17 @@ class _Checker:
                 at += 1
             if floor is not None and seq < floor.seq + least:
                 kind = "read" if not least else "order"
-                text = f"the call has seq {seq}, but began after seq {floor.seq} had been returned"
+                text = (
+                    f"the call returned seq {seq}, although another call had already returned "
+                    f"seq {floor.seq} before this call began"
+                )
                 self._report(kind, text, call, floor.call)
 
     def _beginnings(self) -> Iterator[tuple[int, int, int, Call]]:
-        """Yield (start time, seq, margin, call) for the calls that must respect real-time order.
+        """Yield (start time, seq, margin, call) for each command and each linearizable read.
 
-        The margin is the minimum amount by which the seq must exceed all seqs observed before the
-        call began.
+        The call's seq must be at least `margin` higher than every seq seen before the call began.
+        The margin is 1 for a command and 0 for a read.
         """
         for placement in self.evidence.placed.values():
             yield placement.begun, placement.seq, 1, placement.call
@@ -248,21 +266,26 @@ class _Checker:
                 continue
             before = last.get(call.client)
             if before is not None and before[0] >= seq:
-                text = f"{call.client} submitted seq {before[0]} before seq {seq}"
+                text = (
+                    f"the commands of {call.client} ran out of order: an earlier command got seq "
+                    f"{before[0]}, and a later command got seq {seq}"
+                )
                 self._report("client", text, before[1], call)
             else:
                 last[call.client] = (seq, call)
 
     def check_gaps(self) -> None:
-        """Check that there are no more unexplained seqs than commands with an unknown outcome."""
+        """Check for gaps in the seqs. Each command with an unknown outcome may explain one missing
+        seq.
+        """
         placed, last = self.evidence.placed, self.evidence.last_seq
         holes = [seq for seq in range(1, last + 1) if seq not in placed]
         unplaced = self.evidence.unplaced
         if len(holes) > len(unplaced):
             some = ", ".join(map(str, holes[:10]))
             text = (
-                f"{len(holes)} seqs belong to no known command ({some}), but only "
-                f"{len(unplaced)} commands have an unknown outcome"
+                f"no known command accounts for {len(holes)} seqs ({some}); commands with an "
+                f"unknown outcome can explain at most {len(unplaced)} of them"
             )
             self._report("gap", text)
 
@@ -280,7 +303,10 @@ class _Checker:
                 self._report("servers", "the servers ended in different states", call)
             for each in servers:
                 if each["seq"] == self.evidence.last_seq and each["digest"] != digest:
-                    text = f"the stock of {each['name']} differs from the replay, whose digest is "
+                    text = (
+                        f"the stock on {each['name']} differs from the reference model; expected "
+                        "digest "
+                    )
                     self._report("servers", text + digest, call)
 
     def _report(self, kind: str, text: str, *calls: Call) -> None:

@@ -1,8 +1,10 @@
-"""Extraction of facts from a history: each command's seq, and when clients observed each seq.
+"""Works out from a history which seq each command got, and when clients saw each seq.
 
-A command's seq comes from its response, from a later `resolve` of its key or, if no client ever
-learned the outcome, from the final read of the ledger. Attempts with the same idempotency key are
-one command that takes effect at most once, although each rejected attempt has its own seq.
+The seq of a command comes from its response or from a later `resolve` call. If no client learned
+the outcome, the seq comes from the final read of the ledger.
+
+Attempts that share an idempotency key count as one command, which takes effect at most once.
+However, each rejected attempt gets its own seq.
 """
 
 from __future__ import annotations
@@ -33,16 +35,18 @@ class Problem:
 
 @frozen
 class Placement:
-    """The assignment of a command to a seq."""
+    """A record of which command received a given seq."""
 
     seq: int
     call: Call
-    """A call with the command's operation and arguments."""
+    """The client call that holds the operation and arguments of the command."""
     accepted: bool
     begun: int
     """The earliest time at which the command can have been sent."""
     line: int | None
-    """Index in the history of the attempt that was executed, or None if that is ambiguous."""
+    """Position in the history of the call that was executed, or None if several attempts could have
+    been.
+    """
 
 
 @frozen
@@ -67,13 +71,18 @@ class Ledger:
 
 @define
 class Evidence:
-    """The facts that a history establishes, and the contradictions found without a replay."""
+    """The facts extracted from a history, and any contradictions that are evident without replaying
+    it.
+    """
 
     calls: list[Call]
     placed: dict[int, Placement] = field(factory=dict)
     observations: list[Observation] = field(factory=list)
     unplaced: list[Call] = field(factory=list)
-    """Commands that may have been rejected or never executed. Each may account for one seq."""
+    """Commands whose seq is unknown, because they were either rejected or never executed.
+
+    Each of these commands may explain one missing seq.
+    """
     never: dict[str, Call] = field(factory=dict)
     """Commands that definitely had no effect.
 
@@ -102,14 +111,14 @@ def gather(calls: list[Call]) -> Evidence:
 
 
 _Line: TypeAlias = tuple[int, Call]
-"""A call's index in the history, and the call."""
+"""A pair of a call's position in the history and the call itself."""
 
 
 class _Collector:
     def __init__(self, evidence: Evidence) -> None:
         self.evidence = evidence
         self._resolved: dict[str, Call] = {}
-        """The conclusive `resolve` call for each key."""
+        """Maps each idempotency key to the `resolve` call that returned its final outcome."""
         self._attempts: dict[str, list[_Line]] = {}
         """The attempts for each caller-supplied idempotency key, in order of start time."""
         self._indeterminate: dict[str, list[_Line]] = {}
@@ -144,7 +153,9 @@ class _Collector:
         if first.outcome == "none" and ":" not in key:
             self._resolved[key] = call  # For such a key, "none" is documented to mean "not yet".
             return
-        self._report("answer", f"{key} was resolved with two different outcomes", first, call)
+        self._report(
+            "answer", f"two lookups of the key {key} returned different outcomes", first, call
+        )
 
     def _read_page(self, call: Call) -> None:
         if call.outcome != "value":
@@ -225,7 +236,9 @@ class _Collector:
     # --- the ledger -----------------------------------------------------------------------------
 
     def _fill(self) -> None:
-        """Assign seqs to the commands with an unknown outcome that appear in the ledger."""
+        """Look up commands with an unknown outcome in the ledger, and record the seq of each one
+        found.
+        """
         ledger, placed = self.evidence.ledger, self.evidence.placed
         by_reference = {each.call.reference: each.call for each in placed.values()}
         for seq, reference in sorted(ledger.references.items()):
@@ -245,7 +258,8 @@ class _Collector:
         if report is not None:
             what = (
                 "lost",
-                f"{reference} was reported to have no effect, but is in the ledger at seq {seq}",
+                f"command {reference} is in the ledger at seq {seq}, but the client was told "
+                "that the command had no effect",
             )
             self._report(*what, report)
         elif placed is not None:
@@ -260,7 +274,9 @@ class _Collector:
     def _place(self, placement: Placement) -> None:
         seq, placed = placement.seq, self.evidence.placed
         if seq < 1:
-            self._report("answer", "the response to a command has no seq", placement.call)
+            self._report(
+                "answer", "the response to a command has no sequence number", placement.call
+            )
             return
         first = placed.setdefault(seq, placement)
         if first is not placement:

@@ -54,7 +54,7 @@ class LogFaults:
                     self._counts[kind] += 1
                     await anyio.sleep(random.uniform(0.5, 6))
                     await service.heal()
-                self._log("the log service has healed")
+                self._log("the log service has recovered from the fault")
 
     async def _wait_for_command(self) -> None:
         before = self._recorder.ordered
@@ -76,7 +76,7 @@ class LogFaults:
                     f"with status {status}: {server.describe()}"
                 )
         longest = max(servers.servers, key=lambda each: inspect(each.data_dir).position.index)
-        self._log(f"all servers have stopped; creating a new log from {longest.name}")
+        self._log(f"all servers have stopped; creating a new log from the data of {longest.name}")
         url = f"{self._service.url}#recovered"
         await recover_to_log(longest.data_dir, url)
         for server in servers.servers:

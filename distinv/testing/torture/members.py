@@ -47,7 +47,9 @@ class Members:
 
     @property
     def unfinished(self) -> tuple[ServerProcess, ...]:
-        """The servers with an interrupted operation, which `finish` will complete."""
+        """The servers that were interrupted while leaving or restarting. `finish` completes those
+        steps.
+        """
         leaving = () if self._leaving is None else (self._leaving[0],)
         return leaving if self._stopping is None else (*leaving, self._stopping)
 
@@ -116,7 +118,7 @@ class Members:
             voters = (await self._leader()).voters
             return gone not in voters and len(voters) == full
 
-        await wait_until(settled, _TIMEOUT_S, f"the cluster is not back to {full} voters")
+        await wait_until(settled, _TIMEOUT_S, f"the cluster still does not have {full} voters")
 
     async def _leader(self) -> ServerStatus:
         async def poll() -> list[ServerStatus]:
@@ -143,4 +145,4 @@ class Members:
                     last = str(error)
                 await anyio.sleep(_RETRY_S)
             return
-        raise ServerFailed(f"no leader agreed to remove {server.name}: {last}")
+        raise ServerFailed(f"could not remove {server.name} from the cluster; last error: {last}")

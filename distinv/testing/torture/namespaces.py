@@ -50,7 +50,7 @@ class Namespaces:
         self._clients = name_of("c")
         self._made: list[str] = []
         self._healing: list[tuple[str, ...]] = []
-        """Stack of commands that undo the current faults."""
+        """The system commands that will undo the active faults, to be run in reverse order."""
         try:
             self._make()
         except BaseException:
@@ -130,10 +130,10 @@ class Namespaces:
             self._do((*move, "br1"), (*move, "br0"))
 
     def isolate(self, server: int) -> None:
-        """Take the server's link down.
+        """Disconnect the server by taking its network link down.
 
-        The link goes down at the host's end if `server` is odd, and at the bridge's end if it is
-        even.
+        Odd-numbered servers lose the link at their own interface, and even-numbered servers lose it
+        at the bridge.
         """
         host, port = self._hosts[server], f"p{server + 1}"
         at = (host, "eth0") if server % 2 else (self._switch, port)

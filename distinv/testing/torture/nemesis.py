@@ -1,7 +1,7 @@
-"""The nemesis, which kills leaders and concurrently injects the plan's other faults.
+"""The nemesis, which kills leaders and injects the other planned faults at the same time.
 
-A task that takes a server down *holds* it until it has restarted it, and other tasks leave a held
-server alone. The campaign fails if a server exits while it is not held.
+A task that stops a server *holds* that server until the server is running again. Other tasks leave
+the server alone during that time. The campaign fails if a server exits while no task holds it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,9 @@ _DISK_S = 10.0
 A server that tries to write stops much sooner.
 """
 _STOPPING_S = 2.0
-"""Grace period for a server that ran out of space just before the disk was freed."""
+"""Time to wait for a server to exit, in case it ran out of disk space just before space was
+freed.
+"""
 _READY_S = 60.0
 _FATAL_ERROR_STATUS = 3
 """Exit status of `distinv serve` when the server stops because of an error."""
@@ -39,7 +41,7 @@ _FULL = ("No space left on device", "disk is full")
 _SNAPSHOT = "continuing from a snapshot"
 """Text that a server logs after installing a snapshot."""
 _LOG_CHARS = 1_000
-"""Length of the log tail that is searched for the last error."""
+"""Number of characters at the end of a server's log file to search for the last error."""
 
 
 class Nemesis:
@@ -62,7 +64,7 @@ class Nemesis:
         self._members = Members(servers)
         self._held: dict[str, None] = {}
         self._calm = False
-        """Whether leader kills are suspended so that the voter set can settle."""
+        """Whether leaders are temporarily not being killed, so that a voter change can finish."""
         self.counts: Counter[str] = Counter()
         """Number of injected faults by kind, plus totals such as "server_kills"."""
         self._handlers: dict[Kind, Callable[[Fault], Awaitable[None]]] = {
@@ -367,7 +369,7 @@ class Nemesis:
     async def _wait_for_command(self) -> None:
         """Wait until another command completes, which shows that the cluster is available.
 
-        Raises ServerFailed if none completes for much longer than any fault lasts.
+        Raise ServerFailed on timeout. The timeout is much longer than any fault.
         """
         before = self._recorder.ordered
         deadline = now_us() + int(_READY_S * 1_000_000)

@@ -28,7 +28,11 @@ class NetworkFaults(Protocol):
         ...
 
     def cut_one_way(self, server: int, way: str, other: int) -> None:
-        """Apply a one-way partition from `plan.WAYS`. `other` is the blocked peer for "pair"."""
+        """Block one direction of a server's traffic.
+
+        `way` is one of `plan.WAYS`. If `way` is "pair", only the traffic to the server `other` is
+        blocked.
+        """
         ...
 
     def cut_clients(self, servers: Sequence[int]) -> None:
@@ -48,7 +52,9 @@ class TransportFaults:
     """Network faults that are injected in the transports of the servers and clients."""
 
     def __init__(self, servers: ServerProcesses, clients: Cuts) -> None:
-        """Control the given servers. `clients` holds the partitions that all clients share."""
+        """Prepare to inject faults into `servers`. `clients` lists the addresses that the clients
+        cannot reach.
+        """
         self._processes = servers
         self._clients = clients
 
@@ -57,7 +63,9 @@ class TransportFaults:
         return self._processes.servers
 
     def partition(self, side: Sequence[int]) -> None:
-        """Partition the servers, and also block the broadcast beacons of the smaller side."""
+        """Partition the servers into two groups. The smaller group's broadcast beacons are blocked
+        too.
+        """
         for number, server in enumerate(self._servers):
             others = [
                 other

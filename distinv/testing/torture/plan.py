@@ -89,15 +89,16 @@ class Fault:
     at_leader: bool
     """Whether the victim is the current leader. Otherwise `order` determines the victim."""
     order: tuple[int, ...]
-    """All server numbers in random order.
-
-    The victims, or the servers on one side of a partition, are taken from the front.
+    """All server numbers in random order. A fault that affects n servers uses the first n
+    numbers.
     """
     side: int
     """Number of servers that a partition cuts off from the majority or from the clients."""
     way: str
     loss: float
-    """Probability of loss and of delay. Duplication is a tenth as likely."""
+    """Probability that a datagram is lost, and also that it is delayed. Duplicates are ten times
+    rarer.
+    """
 
 
 def leader_kills(seed: int, servers: int, *, hurry: bool = False) -> Iterator[Fault]:

@@ -13,7 +13,9 @@ from pathlib import Path
 from distinv.errors import DistinvError
 
 PREFIX = "dtv"
-"""Name prefix of a campaign's namespaces and mounts, followed by its pid and a label."""
+"""Prefix for the names of network namespaces and mounts. The process id and a label are
+appended.
+"""
 _COMMAND_S = 10.0
 
 

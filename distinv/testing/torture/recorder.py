@@ -41,11 +41,13 @@ class Recorder:
 
     calls: list[Call] = field(factory=list)
     ordered_at_us: int = 0
-    """Time of the last command response that had a seq."""
+    """Time of the most recent response that assigned a seq to a command."""
     ordered: int = 0
-    """Number of command responses that had a seq."""
+    """Number of responses that assigned a seq to a command."""
     gap_us_max: int = 0
-    """Longest gap between such responses since `start_clock`."""
+    """Longest time between two responses that assigned a seq, measured since `start_clock` was
+    called.
+    """
 
     def start_clock(self) -> None:
         """Start measuring gaps between command responses."""

@@ -175,7 +175,8 @@ def describe_campaign(outcome: Outcome) -> Iterator[str]:
         yield f"data, logs and history are kept in {outcome.directory}"
     if outcome.verdict == "ok":
         yield (
-            "verdict ok: no command was lost or duplicated, and one order explains every response"
+            "verdict ok: no command was lost or duplicated, and all responses are consistent "
+            "with a single order of commands"
         )
     if outcome.verdict == "interrupted":
         yield "interrupted; the history was not checked"
@@ -188,7 +189,7 @@ def describe_history(calls: Sequence[Call], check_result: CheckResult) -> Iterat
     if not check_result.servers_compared:
         yield "servers were not compared"
     if check_result.ok:
-        yield "verdict ok: one order explains every response"
+        yield "verdict ok: all responses are consistent with a single order of commands"
 
 
 def _describe_calls(report: dict[str, Any]) -> Iterator[str]:
@@ -199,8 +200,8 @@ def _describe_calls(report: dict[str, Any]) -> Iterator[str]:
         f"linearizable reads and {report['reads_local']} local reads"
     )
     yield (
-        f"{report['unknown_outcomes']} unknown outcomes: {resolved['accepted']} resolved as "
-        f"accepted, {resolved['refused']} as rejected, {resolved['none']} as having no effect, "
-        f"{resolved['ledger']} found in the ledger, {resolved['open']} unresolved; "
+        f"{report['unknown_outcomes']} unknown outcomes (later checks: {resolved['accepted']} "
+        f"accepted, {resolved['refused']} rejected, {resolved['none']} had no effect, "
+        f"{resolved['ledger']} found in the ledger, {resolved['open']} still unknown); "
         f"{report['abandoned']} calls cancelled"
     )

@@ -49,7 +49,9 @@ class Workload:
     settings: WorkloadSettings
     closing: bool = False
     _settled: dict[str, None] = field(factory=dict)
-    """Keys of commands that the final audit does not need to resolve."""
+    """Idempotency keys of the commands whose outcome does not need to be looked up at the end of
+    the run.
+    """
     _references: int = 0
 
     # --- main workload --------------------------------------------------------------------------
@@ -174,7 +176,7 @@ class WorkloadFailed(Exception):
 
 
 class _Caller:
-    """A task that makes one call at a time through a till's client."""
+    """A task that makes one call at a time through one of the long-lived clients."""
 
     def __init__(
         self, workload: Workload, tills: list[NamedClient], named: NamedClient, number: int
@@ -222,7 +224,10 @@ class _Caller:
             await self._resolve(str(call.answer["key"]))
 
     async def _resolve(self, key: str) -> None:
-        """Resolve an unknown outcome through this client or another, or leave it to the audit."""
+        """Look up the unknown outcome of a command, through this client or a random other client.
+
+        Sometimes the lookup is skipped on purpose, so that the final check has to do it.
+        """
         chance = self._random.random()
         if chance < 0.15:
             return

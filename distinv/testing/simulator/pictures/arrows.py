@@ -26,12 +26,16 @@ ELECTION, VOTE, LOG, HEARTBEAT = KINDS = ("election", "vote", "log", "heartbeat"
 
 ENTRIES = "entries and their acknowledgements"
 HEARTBEATS = "heartbeats and their replies"
-"""Footnote labels for the most commonly omitted messages."""
+"""Names for the messages that are most often left out of a diagram. The footnote uses these
+names.
+"""
 
 
 @define(eq=False)
 class Arrow:
-    """A datagram and the labels of the messages in it that are drawn."""
+    """An arrow in the diagram. It represents one datagram, and has a label for each message
+    shown.
+    """
 
     datagram: Datagram
     kind: str = HEARTBEAT
@@ -59,7 +63,9 @@ class Choice:
     """The arrows to draw, in sending order."""
     left_out: list[LeftOut] = field(factory=list)
     entries: dict[int, int] = field(factory=dict)
-    """Time of first transmission for each log index whose replication is drawn."""
+    """Maps the index of each log entry in the diagram to the time at which the entry was first
+    sent.
+    """
 
 
 Decoded: TypeAlias = list[tuple[Datagram, list[Message]]]
@@ -76,7 +82,11 @@ def decode_all(recording: Recording, decoder: Decoder) -> Decoded:
 
 
 def choose(decoded: Decoded, recording: Recording, *, every_entry: bool) -> Choice:
-    """Select the messages to draw. `every_entry` includes all log entries, not only the first."""
+    """Select the messages to draw.
+
+    If `every_entry` is false, only the first log entries that a leader sends to each server are
+    drawn.
+    """
     return _Chooser(recording, _last_heartbeats(decoded, recording), every_entry).choose(decoded)
 
 
@@ -87,9 +97,13 @@ class _Chooser:
         self._heartbeats = heartbeats
         self._every_entry = every_entry
         self._shown: set[tuple[str, str, Ballot, bool]] = set()
-        """The (source, target, ballot, lost) combinations for which entries were already drawn."""
+        """Records which arrows for log entries have been drawn, as (source, target, ballot, lost)
+        tuples.
+        """
         self._awaited: dict[tuple[str, Ballot], int] = {}
-        """Index of the entry whose acknowledgement is yet to be drawn, by host and ballot."""
+        """Maps a (host, ballot) pair to the index of an entry whose acknowledgement must still be
+        drawn.
+        """
         self._choice = Choice()
 
     def choose(self, decoded: Decoded) -> Choice:
@@ -149,7 +163,10 @@ class _Chooser:
 
 
 def _last_heartbeats(decoded: Decoded, recording: Recording) -> set[int]:
-    """Return the `id()` of the last heartbeat datagram before each suspicion of a leader."""
+    """Find the last heartbeat that each server received before it suspected its leader of failing.
+
+    Return the `id()` of each of these datagrams.
+    """
     suspicions = {
         (line.who, line.at_us) for line in recording.lines if line.text.startswith("suspecting")
     }

@@ -82,7 +82,9 @@ class Canvas:
         self._layout = Layout(sorted(names, key=lambda host: (len(names[host]), names[host])))
         self._labels = Labels()
         self._drawn_labels: set[tuple[str, int, bool, str]] = set()
-        """Labels already drawn. Arrows with the same source, time and direction share a label."""
+        """The labels drawn so far. Arrows share one label if they have the same source, time and
+        direction.
+        """
         self._root = ET.Element("svg")
 
     def paint(self, title: str, footnote: str) -> str:

@@ -1,8 +1,8 @@
-"""Decoding of recorded datagrams into messages.
+"""Decodes recorded datagrams into messages, using the same code as the servers.
 
-Decryption and decoding use the servers' own code. Link traffic is split into segments, which are
-reassembled in the order of their first transmission. A message is attributed to the datagram that
-contains its last byte, and to every retransmission of that segment.
+A link splits its traffic into segments. This module reassembles the segments in the order in which
+they were first sent. A message belongs to the segment that contains its last byte, and is shown for
+every datagram that carries that segment.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from distinv.wire.stream import StreamReader
 class _Stream:
     reader: StreamReader
     messages: list[list[Message]] = field(factory=list)
-    """The messages that end in each segment."""
+    """For each segment, the messages whose last byte is in that segment."""
 
 
 class Decoder:
@@ -41,10 +41,12 @@ class Decoder:
         """Create a decoder. `seals` must cover every cluster key that the run used."""
         self._keys = seals
         self._seals = {seal.fingerprint: seal for seal in seals}
-        """Seals by fingerprint, including those of the credentials seen so far."""
+        """Maps each key fingerprint to the `Seal` that decrypts it. Client credentials are added as
+        they appear.
+        """
         self._message_bytes_max = message_bytes_max
         self._streams: dict[tuple[int, int], _Stream] = {}
-        """Link streams by the sender's boot id and the epoch."""
+        """Maps a sender's boot id and link epoch to the byte stream received on that link."""
 
     def messages_in(self, data: bytes) -> list[Message]:
         """Return the messages in a datagram. Link control datagrams contain none."""

@@ -25,9 +25,9 @@ from distinv.testing.simulator.pictures.recording import Recording
 
 ARROWS_MAX = 300
 DEFAULT_ITEMS_MAX = 90
-"""Number of arrows and marks to draw if the user has not chosen a window."""
+"""Number of arrows and annotations to draw if the user has not chosen a time window."""
 BEFORE_US = 10_000
-"""Lead time between the start of the diagram and the event of interest."""
+"""How long before the event of interest the diagram starts."""
 
 
 class Window(NamedTuple):
@@ -96,7 +96,10 @@ def _choose_window(
 
 
 def _loss_of_a_leader(recording: Recording) -> int | None:
-    """Return when a leader first crashed, paused, was partitioned or stepped down, or None."""
+    """Return the first time at which the cluster lost a leader, or None if it never did.
+
+    A leader is lost when it crashes, pauses, is partitioned or steps down.
+    """
     leading: set[str] = set()
     for at_us, host, state in recording.changes:
         if state.role == "leader" and not state.is_paused and not state.is_cut_off:

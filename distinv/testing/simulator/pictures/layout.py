@@ -35,7 +35,10 @@ def width_of(text: str) -> float:
 
 @frozen
 class Row:
-    """The vertical extent of one instant. Arrows arrive at the top and leave from the bottom."""
+    """The row of the diagram that shows one point in time.
+
+    Arrows arrive at the top of the row and leave from the bottom.
+    """
 
     top: float
     bottom: float
@@ -59,7 +62,9 @@ class Layout:
     rows: dict[int, Row] = field(factory=dict)
     gaps: list[Gap] = field(factory=list)
     names: list[float] = field(factory=list)
-    """Y coordinates of the rows of server names: at the top, at the bottom and once per screen."""
+    """Y coordinates at which the server names are printed: the top, the bottom and once per
+    screen.
+    """
     bottom: float = 0
 
     def __attrs_post_init__(self) -> None:
@@ -77,7 +82,9 @@ class Layout:
         return wrap(text, int((self.width - AXIS - 2 * MARGIN) / _CHARACTER))
 
     def place(self, instants: Iterable[int], marks: Mapping[int, Sequence[Mark]], y: float) -> None:
-        """Assign a row to each instant, starting below the server names at `y`."""
+        """Assign a row of the diagram to each point in time. The server names go at height `y`,
+        above the rows.
+        """
         self.names = [y]
         y += NAMES
         before: int | None = None

@@ -23,17 +23,17 @@ class Mark(NamedTuple):
 
 
 def marks_of(recording: Recording, entries: Mapping[int, int]) -> list[Mark]:
-    """Return all marks of a run in time order.
+    """Return all diagram annotations for a run, in time order.
 
-    A commit is marked only if its index is in `entries` and it happens no earlier than the time
-    given there.
+    `entries` maps log indexes to times. A commit is annotated only if its index is in `entries` and
+    the commit happened at or after that time.
     """
     found = [*_reasons(recording), *_changes(recording), *_commits(recording, entries)]
     return sorted(found, key=lambda mark: mark.at_us)
 
 
 def _reasons(recording: Recording) -> Iterator[Mark]:
-    """Yield marks for the faults and actions of the plan or schedule."""
+    """Yield a diagram annotation for each injected fault and each scripted action."""
     for line in recording.lines:
         if line.who in ("fault", "schedule") and not _OF_CLIENTS.search(line.text):
             yield Mark(line.at_us, "", line.text)

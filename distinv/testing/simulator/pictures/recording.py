@@ -28,7 +28,7 @@ class Datagram:
     target: str
     data: bytes
     arrived_us: int | None = None
-    """Time of the first delivery to a running process, or None if the datagram was lost."""
+    """Time at which the datagram first reached a running process, or None if it was lost."""
 
 
 class State(NamedTuple):
@@ -67,16 +67,21 @@ class Recording:
         self.datagrams: list[Datagram] = []
         self.changes: list[Change] = []
         self.commits: list[tuple[int, str, int]] = []
-        """The (time, host, index) of the first observation of each new commit index."""
+        """Records when and where each commit index was first seen, as (time, host, index)
+        tuples.
+        """
         self.lines: list[Line] = []
         self.names: dict[str, str] = {}
         """Server names by host, in the order of the server numbers."""
         self.owners: dict[int, str] = {}
-        """Host of each server id. A host that has lost its disk has several ids."""
+        """Maps each server id to its host. A host gets a new id whenever it loses its disk."""
         self.ended_us = 0
         self._servers: tuple[Sequence[SimServer], ...] = ()
         self._in_flight: dict[tuple[int, str], Datagram] = {}
-        """In-flight datagrams by `id(data)` and target. The recording keeps the bytes alive."""
+        """The datagrams in flight, keyed by `id(data)` and target.
+
+        The ids stay unique because the recording holds a reference to the data.
+        """
         self._states: dict[str, State] = {}
         self._commit = 0
 
