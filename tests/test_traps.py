@@ -24,7 +24,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "duelling-nominators.txt",
     ),
     "a returning bully deposes a healthy leader": (
-        "core/test_pitfalls.py::test_returning_bully_does_not_depose_a_healthy_leader",
+        "core/test_pitfalls.py::test_restarted_server_with_the_highest_id_does_not_depose_the_leader",
         "core/test_leadership_transfer.py::test_successor_is_not_told_to_campaign_until_it_has_caught_up",
         "transfer.txt",
     ),
@@ -46,18 +46,18 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "disk-stalled-leader.txt",
     ),
     "a candidate promised a high ballot, then was cut off: it rejects the healthy leader forever": (
-        "core/test_pitfalls.py::test_leader_prepares_above_a_returning_candidates_promise",
-        "core/test_pitfalls.py::test_preparing_above_a_ballot_rejection_is_rate_limited",
+        "core/test_pitfalls.py::test_leader_starts_a_higher_ballot_when_a_failed_candidate_returns",
+        "core/test_pitfalls.py::test_leader_limits_how_often_it_starts_a_new_ballot_after_rejections",
         "cut-off-candidate.txt",
     ),
     "a follower commits or acknowledges a stale tail after an empty heartbeat": (
-        "core/test_invariants.py::test_6_heartbeat_does_not_acknowledge_or_commit_a_stale_tail",
-        "core/test_invariants.py::test_6_verified_index_restarts_at_zero_in_each_ballot",
+        "core/test_invariants.py::test_invariant_6_heartbeat_does_not_commit_stale_entries",
+        "core/test_invariants.py::test_invariant_6_verified_index_restarts_at_zero_in_each_ballot",
         "stale-tail.txt",
     ),
     "a leader that crashed before its own sync leads again in the same ballot": (
-        "core/test_invariants.py::test_1_leader_that_crashes_before_its_sync_uses_a_new_ballot",
-        "core/test_invariants.py::test_1_restarted_candidate_prepares_above_its_stored_ballot",
+        "core/test_invariants.py::test_invariant_1_leader_that_crashes_before_its_sync_uses_a_new_ballot",
+        "core/test_invariants.py::test_invariant_1_candidate_uses_a_higher_ballot_after_a_restart",
         "bug ballot-forgotten",
         "durable-first.txt",
     ),
@@ -72,21 +72,21 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "isolated-leader-late-write.txt",
     ),
     "clock leases": (
-        "core/test_pitfalls.py::test_leader_that_was_paused_through_an_election_serves_nothing",
+        "core/test_pitfalls.py::test_paused_leader_serves_no_reads_after_it_is_replaced",
     ),
     "two voters, one dies": (
         "core/test_pitfalls_voters.py::test_two_servers_form_one_voter_and_one_learner",
     ),
     "a follower truncates entries that match": (
-        "core/test_invariants.py::test_8_matching_entries_are_not_truncated",
+        "core/test_invariants.py::test_invariant_8_matching_entries_are_not_truncated",
         "core/test_replication.py::test_acks_for_another_ballot_do_not_count",
-        "core/test_durability.py::test_late_sync_does_not_cover_entries_replaced_by_truncation",
+        "core/test_durability.py::test_sync_from_before_a_truncation_does_not_make_new_entries_durable",
         "bug truncate-matching",
         "matching-entries.txt",
     ),
     "epoch recorded before the log is durable": (
         "core/test_pitfalls.py::test_promise_and_entries_become_durable_together",
-        "core/test_invariants.py::test_2_append_above_the_promise_raises_it_in_the_same_write",
+        "core/test_invariants.py::test_invariant_2_new_ballot_and_its_entries_are_written_together",
         "bug commit-before-sync",
         "durable-first.txt",
     ),
@@ -103,7 +103,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "server/test_identity_check.py::test_running_server_prevents_its_copy_from_starting",
         "server/test_identity_check.py::test_running_duplicates_are_detected_when_partition_heals",
         "server/test_duplicate_identity.py::test_duplicates_never_both_keep_running",
-        "runtime/test_copied_directory.py::test_copy_of_a_running_server_does_not_start",
+        "runtime/test_copied_directory.py::test_server_does_not_start_on_a_copy_of_a_running_servers_directory",
         "bug twin-believed-alone",
     ),
     "a server returns with an empty disk under its old id": (
@@ -127,7 +127,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "retry-across-leaders.txt",
     ),
     "a forwarded command is reported as not applied, and takes effect later": (
-        "server/test_client_handler.py::test_new_leader_does_not_reject_an_attempt_it_forwarded",
+        "server/test_client_handler.py::test_new_leader_does_not_reject_a_command_that_it_forwarded_earlier",
         "server/test_client_handler.py::test_follower_relays_the_leaders_rejection",
         "bug passed-on-and-denied",
     ),
@@ -138,7 +138,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "a joining voter stops the cluster": (
         "core/test_pitfalls_voters.py::test_joining_server_does_not_stall_the_cluster",
-        "core/test_invariants.py::test_5_learners_do_not_count",
+        "core/test_invariants.py::test_invariant_5_learners_do_not_count",
         "core/test_reconfiguration.py::test_lagging_learner_is_not_promoted",
         "one-becomes-three.txt",
     ),
@@ -148,26 +148,26 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "a change of voters races a change of leader": (
         "core/test_reconfiguration.py::test_voter_swap_racing_a_leader_change_converges",
-        "core/test_reconfiguration.py::test_sole_voter_crashes_before_its_voter_change_is_durable",
+        "core/test_reconfiguration.py::test_cluster_recovers_if_the_only_voter_crashes_during_a_voter_change",
         "core/test_reconfiguration.py::test_at_most_one_voter_change_is_uncommitted_at_a_time",
         "bug old-set-forgotten",
         "swap-across-leaders.txt",
     ),
     "servers that missed a departure still need the departed server": (
-        "core/test_reconfiguration.py::test_shrunk_cluster_survives_losing_removed_servers_and_leader",
-        "core/test_reconfiguration.py::test_failover_succeeds_with_a_voter_unaware_of_its_promotion",
+        "core/test_reconfiguration.py::test_cluster_survives_a_leader_crash_right_after_shrinking",
+        "core/test_reconfiguration.py::test_failover_works_even_if_a_new_voter_missed_its_promotion",
         "bug dismissed-too-early",
         "bug learner-promises-nothing",
     ),
     "one wrong clock makes everything expire": (
-        "core/test_clocks.py::test_majority_of_differing_clocks_outvotes_the_local_clock",
-        "core/test_clocks.py::test_silent_voter_is_no_reason_to_trust_the_local_clock",
-        "core/test_leadership_transfer.py::test_leader_with_an_outvoted_clock_transfers_leadership",
+        "core/test_clocks.py::test_local_clock_is_not_trusted_if_a_majority_disagrees",
+        "core/test_clocks.py::test_local_clock_is_not_trusted_if_the_only_responder_disagrees",
+        "core/test_leadership_transfer.py::test_leader_transfers_leadership_if_its_clock_is_wrong",
         "bug clock-believed",
     ),
     "eviction shrinks the cluster away": (
         "core/test_reconfiguration.py::test_eviction_does_not_shrink_the_voter_set_below_three",
-        "core/test_reconfiguration.py::test_leader_that_receives_nothing_does_not_change_the_voters",
+        "core/test_reconfiguration.py::test_leader_does_not_change_the_voters_while_it_receives_no_messages",
         "bug silent-keeps-its-seat",
     ),
     "the only electable candidate waits for candidates that cannot win": (
@@ -182,11 +182,11 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "server/test_client_handler.py::test_command_unsupported_by_one_server_is_rejected",
     ),
     "fresh servers outvote an old one and roll its data back": (
-        "core/test_bootstrap.py::test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster",
+        "core/test_bootstrap.py::test_new_servers_form_no_cluster_if_a_leaderless_cluster_exists",
     ),
     "failed discovery makes every server its own cluster": (
         "core/test_bootstrap.py::test_bootstrap_waits_for_the_expected_servers",
-        "core/test_bootstrap.py::test_clusters_bootstrapped_without_expect_share_no_acceptor",
+        "core/test_bootstrap.py::test_server_never_helps_to_bootstrap_two_clusters",
         "server/test_engine_pitfalls.py::test_same_named_clusters_log_an_error_and_do_not_merge",
     ),
     "election finished, but the winner is already gone; no leader and no election": (
@@ -210,7 +210,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "wire/test_seal.py::test_seal_detects_any_flipped_bit",
         "wire/test_seal.py::test_replay_window_matches_reference_model",
         "wire/test_handshake.py::test_replay_from_previous_boot_does_not_reset_the_link",
-        "core/test_invariants.py::test_1_far_higher_term_is_approached_in_steps",
+        "core/test_invariants.py::test_invariant_1_server_catches_up_with_a_huge_term_in_steps",
     ),
     "the slowest receiver stalls all others": (
         "core/test_replication.py::test_slow_follower_disk_does_not_delay_commits",

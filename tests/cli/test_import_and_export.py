@@ -134,11 +134,11 @@ def test_partial_import_advises_resuming_with_the_same_file() -> None:
 def test_export_writes_a_file_and_reports_its_seq_and_digest(
     shop: CommandLine, tmp_path: Path
 ) -> None:
-    stocked(shop, "exp-1", 7)
+    stocked(shop, "export-1", 7)
     file = tmp_path / "stock.csv"
     reported = shop("export", str(file), "--json").json
     assert reported["digest"] == shop("digest", "--json").json["digest"]
-    assert '"exp-1","main",7\n' in file.read_text("utf-8")
+    assert '"export-1","main",7\n' in file.read_text("utf-8")
     assert f"{reported['rows']} rows at seq {reported['seq']}" in shop("export", str(file)).out
     assert shop("export", "-").status == 2
 
