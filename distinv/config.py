@@ -68,10 +68,10 @@ class Timing:
     evict_after_us: int = 600 * SECOND
     """Time after which a silent voter is replaced. This is long enough for a machine to reboot."""
     admin_timeout_us: int = 2 * SECOND
-    """Time that a leader waits for a voter to be added or removed before it tells the client to
-    retry.
+    """Time that a leader waits for a change of voters to complete. After that, it tells the client
+    to retry.
 
-    This is shorter than `client_read_us`, so that the client does not switch to another server.
+    Keep it below `client_read_us`, or the client will switch to another server.
     """
     retry_us: int = 100 * MILLISECOND
     """Interval at which an unanswered prepare, probe or pull is resent."""
@@ -84,16 +84,16 @@ class Timing:
     discovery_window_us: int = 1_500 * MILLISECOND
     """Time that uninitialized servers listen for a cluster before proposing a new one."""
     identity_check_us: int = 60 * MILLISECOND
-    """Duration of the identity check. During this check, a restarting server asks whether another
-    process is using the same server id.
+    """Time that a restarting server spends checking whether another process is using its id.
 
-    The check is long enough for three probes, each of which waits `tick_us` for a reply. It is much
-    shorter than `suspect_floor_us`, so it does not delay an election.
+    The default allows for three probes, and is too short to delay an election.
     """
     link_nak_us: int = 10 * MILLISECOND
     """Time that a receiver waits for missing data before it requests a retransmission."""
     link_ack_us: int = 5 * MILLISECOND
-    """Time that an acknowledgement may be delayed to share a datagram with other data."""
+    """Maximum time that an acknowledgement is delayed, so that it can be sent together with other
+    data.
+    """
     link_retransmit_us: int = 60 * MILLISECOND
     """Initial timeout for retransmitting unacknowledged data. It doubles, with jitter, up to
     `link_retransmit_ceiling_us`.
@@ -107,19 +107,17 @@ class Timing:
     compact_us: int = 10 * SECOND
     """Interval between checks of whether the journal can be compacted."""
     snapshot_pace_us: int = 10 * MILLISECOND
-    """Interval between snapshot chunks. The resulting 12.8 MB/s leaves the sender time for its
-    other work.
+    """Interval between snapshot chunks. The default limits a transfer to 12.8 MB/s, so that the
+    sender has time for other work.
     """
     snapshot_rest_us: int = 10 * SECOND
-    """Minimum interval between snapshots that are taken for other servers. Each snapshot copies the
-    whole store.
+    """Minimum interval between the snapshots that a server takes for its peers.
 
-    A server also waits this long to request another snapshot if it cannot use the one it received
-    (because the format is too new, for example).
+    A server that receives an unusable snapshot also waits this long before it requests another.
     """
     snapshot_rest_ceiling_us: int = 300 * SECOND
-    """Maximum delay after an unusable snapshot. The delay doubles after each failure, because every
-    attempt reads and sends a whole store.
+    """Maximum time that a server waits before it requests another snapshot. The wait doubles after
+    each unusable snapshot.
     """
     read_round_us: int = 10 * MILLISECOND
     """Interval at which an unanswered leadership confirmation is resent."""
@@ -130,8 +128,8 @@ class Timing:
     since the previous one.
     """
     watch_long_poll_us: int = 1 * SECOND
-    """Maximum time that a server holds a watch request before it replies that nothing has changed.
-    It is well below `client_read_us`.
+    """Maximum time that a server waits for changes before it answers a watch request. Keep it well
+    below `client_read_us`.
     """
     log_readback_us: int = 1 * SECOND
     """Time that a server waits to read its own record back from the shared log. After that, it
@@ -153,10 +151,9 @@ class Timing:
     client_ping_us: int = 100 * MILLISECOND
     """Interval at which a client with pending requests pings its server."""
     client_named_us: int = 10 * MILLISECOND
-    """Minimum interval between pings to a server that is reported to be the leader.
+    """Minimum interval between a client's pings to a newly reported leader.
 
-    One leader change can produce several reports. With this limit, a faulty server can trigger at
-    most 100 pings per second, and each ping costs less than the report that triggered it.
+    This limit keeps a faulty server from triggering a flood of pings with false reports.
     """
     client_answer_us: int = 1 * SECOND
     """Time that a client waits for a running server to answer a command. After that, the client
@@ -169,16 +166,16 @@ class Timing:
     long enough for the server to compute a digest.
     """
     client_denied_us: int = 1 * SECOND
-    """Time for which servers must keep rejecting the client's key (at least twice) before calls
-    fail with `PermissionDenied`.
+    """Calls fail with `PermissionDenied` once the servers have kept rejecting the client's key for
+    this long. A single rejection is not enough.
     """
     max_clock_skew_us: int = 5 * SECOND
-    """Maximum difference between the leader's clock and the clocks of a majority. Beyond it, the
-    leader does not use its clock to timestamp entries.
+    """Maximum clock difference between the leader and a majority of the servers. If the difference
+    is larger, the leader stops using its own clock for timestamps.
     """
     notice_us: int = 1 * SECOND
-    """Minimum interval between identical warnings about one address, and between error replies to
-    that address.
+    """Minimum interval between identical warnings about the same address. Error replies to an
+    address are limited to the same rate.
     """
     alarm_us: int = 60 * SECOND
     """Interval at which a problem that needs an operator is logged again."""
@@ -217,8 +214,8 @@ class SharedLimits:
     """Maximum length of a reason or a unit, which should be a single word."""
     attributes_bytes: int = 16_384
     scale_max: int = 12
-    """Maximum number of decimal places in an item's quantities. With this many places,
-    `quantity_max` equals one whole unit.
+    """Maximum number of decimal places in an item's quantities. With more places, even one whole
+    unit would exceed `quantity_max`.
     """
     batch_bytes: int = 1 << 20
     """Maximum size of a command, and of all the commands in one log entry."""
@@ -230,8 +227,8 @@ class SharedLimits:
     keys_max: int = 1_000_000
     keys_kept_us: int = 7 * 24 * 3600 * SECOND
     keys_forgotten: int = 1_024
-    """Maximum number of expired idempotency keys that are removed for each log entry. This is twice
-    the number of commands that an entry can hold.
+    """Maximum number of expired idempotency keys that are removed per log entry. The default lets
+    keys be removed twice as fast as they can be added.
     """
     sessions_max: int = 10_000
     session_kept_us: int = 24 * 3600 * SECOND
@@ -254,7 +251,7 @@ class SharedLimits:
     """Maximum number of open stocktakes. A stocktake of 5,000 lines takes about 500 kB."""
 
     def __attrs_post_init__(self) -> None:
-        """Convert the limits to 63-bit integers. Any other value would make every server stop."""
+        """Validate the limits, and convert them to 63-bit integers as the protocol requires."""
         for field in fields(SharedLimits):
             value, least = getattr(self, field.name), 1 if field.name == "sessions_max" else 0
             if not isinstance(value, int | float) or not value >= least:
@@ -284,7 +281,9 @@ class Limits(SharedLimits):
     """Maximum size of a message on a link."""
     link_window_fragments: int = 1_024
     link_window_bytes: int = 256 << 10
-    """Maximum data in flight on one link. It is below the kernel's default receive buffer."""
+    """Maximum number of bytes in flight on one link. The default fits in the kernel's receive
+    buffer.
+    """
     link_queue_bytes: int = 16 << 20
     """Maximum amount of data that can wait to be sent on one link. If the queue would exceed this
     limit, the peer has to fetch the missing entries later.
@@ -310,11 +309,11 @@ class Limits(SharedLimits):
     """
     pending_reads: int = 16_384
     pull_bytes: int = 256 << 10
-    """Amount of data that a lagging server fetches per request. A link can transfer this much
-    within `pull_stall_us`, even at 30 % packet loss.
+    """Number of bytes that a lagging server fetches per request. The default is small enough to
+    arrive within `pull_stall_us`, even with 30 % packet loss.
     """
     log_cache_bytes: int = 16 << 20
-    """Size of the in-memory cache of applied entries for servers that lag."""
+    """Size of the in-memory cache of log entries. The cache helps lagging servers catch up."""
     snapshot_chunk_bytes: int = 128 << 10
     """Size of a snapshot chunk, which the sender reads, encrypts and sends in one turn."""
     snapshot_receivers: int = 4
@@ -326,10 +325,10 @@ class Limits(SharedLimits):
     log_keep_entries: int = 10_000
     """Number of recent entries kept, so that a lagging server needs no snapshot."""
     log_keep_bytes: int = 64 << 20
-    """Maximum total size of the entries kept for `log_keep_entries`."""
+    """Maximum total size of the recent log entries that are kept for lagging servers."""
     log_growth_percent: int = 25
-    """How much a shared log must grow before the next snapshot is taken, as a percentage of the
-    last snapshot's size. Each snapshot writes the whole store to the log service.
+    """A new snapshot is taken when the shared log has grown by this percentage of the last
+    snapshot's size.
     """
     append_window_entries: int = 1_024
     """Maximum number of entries in flight to a follower that is catching up."""
@@ -339,12 +338,12 @@ class Limits(SharedLimits):
     more disks.
     """
     voters_min: int = 3
-    """Minimum number of voters when failed voters are removed automatically. Only an admin request
-    can go below it.
+    """Automatic removal of failed voters stops at this number of voters. An operator can still
+    remove more.
     """
     dissolved_remembered: int = 8
-    """Number of recently dissolved clusters that a server remembers. The server tells former
-    members that their cluster was dissolved. The list must fit in one datagram.
+    """Number of dissolved clusters that a server remembers, so that it can notify their former
+    members. The list must fit in one datagram.
     """
     bootstrap_rejections_max: int = 1_000
     """Maximum number of bootstrap proposals that an uninitialized server rejects. It ignores any
@@ -355,13 +354,13 @@ class Limits(SharedLimits):
     behind lets the more up-to-date server become leader, so that the cluster does not have to wait.
     """
     journal_segment_bytes: int = 8 << 20
-    """Size of a journal segment (about 900 batches). Segments are zero-filled in advance, which
-    takes about 10 ms on an SSD.
+    """Size of a journal segment. Each segment is filled with zeros before use, which takes about 10
+    ms on an SSD.
     """
     client_attempts: int = 8
-    """Maximum number of unanswered attempts per command.
+    """Maximum number of times that a command is sent without getting a reply.
 
-    Since the timeout doubles each time, this many attempts take longer than `client_deadline_us`.
+    With the default settings, a call times out before it reaches this limit.
     """
     client_window_bytes: int = 4 << 20
     """Maximum size of the commands that a client has in flight to one server. It is well below
@@ -380,13 +379,13 @@ class Limits(SharedLimits):
     levels_cached: int = 100_000
     """Number of levels, and of items, that a store keeps in memory after a flush (about 60 MB)."""
     store_checkpoint_rows: int = 16_000
-    """Number of rows written before the store's write-ahead log is checkpointed in the background.
+    """Number of rows that the store writes between checkpoints of its write-ahead log.
 
-    The rows occupy at most one database page each (64 MB in total), and usually far less.
+    By default, these rows take up at most 64 MB, and usually far less.
     """
     store_flush_rows: int = 3_000
-    """Number of new or modified rows at which the store commits its transaction. Writing them
-    blocks the server for a few milliseconds. A level that changed many times counts as one row.
+    """The store commits its transaction once this many distinct rows have changed. The commit
+    blocks the server for a few milliseconds.
     """
     store_ahead_rows: int = 500
     """Number of ledger rows that the store writes at a time while a transaction is still open.
@@ -447,36 +446,31 @@ class Network:
     from the cluster name and key.
     """
     group_interface: str = ""
-    """Address of the interface used for the multicast group. If empty, the bound interface is used,
-    or the one that the routing table selects.
+    """Address of the network interface to use for multicast. The default is the interface that the
+    server is bound to, if any. Otherwise, the routing table decides.
     """
     group_ttl: int = 1
-    """Time to live of multicast datagrams. With 1 they cross no router, so the servers must share a
-    network.
-    """
+    """Time to live (TTL) of multicast datagrams. A TTL of 1 keeps them within the local network."""
     payload_bytes: int = 1_200
-    """Maximum size of a datagram, which is below almost every MTU. On a path that drops this size,
-    datagrams fall back to 548 bytes.
+    """Maximum size of a datagram. The default fits almost every network. If datagrams of this size
+    do not get through, the size falls back to 548 bytes.
     """
     payload_loopback_bytes: int = 32_000
     receive_buffer_bytes: int = 4 << 20
     probe_wait_us: int = 10 * MILLISECOND
-    """Time that a probe waits for "connection refused". It is far above the round-trip time of a
-    switched network.
+    """Time that a probe waits for a "connection refused" error. The default is much longer than a
+    round trip on a LAN.
     """
     probe_tries: int = 3
     """Number of times that a probe is sent, in case a datagram is lost. All attempts together take
     much less time than `suspect_floor_us`.
     """
     discovery_refresh_us: int = 5 * SECOND
-    """Interval at which discovery is refreshed while a server is missing. It is long enough not to
-    burden a DNS server, and short enough to find a server that has moved before an operator steps
-    in.
+    """Interval at which discovery is repeated while a server is missing. The default finds a moved
+    server quickly without overloading DNS.
     """
     interfaces_kept_us: int = 1 * SECOND
-    """Time for which the list of network interfaces is cached. It is shorter than the time needed
-    to plug in a cable.
-    """
+    """Time for which the list of network interfaces is cached."""
     faults: FaultSettings = FaultSettings()
 
 
@@ -511,9 +505,8 @@ def lan() -> Config:
 
 
 def local() -> Config:
-    """Return the settings for running all servers on one machine.
-
-    They equal those of `lan`, because a loaded machine causes delays just as a network does.
+    """Return the settings for running all servers on one machine. They are the same as the `lan`
+    settings.
     """
     return lan()
 

@@ -128,7 +128,7 @@ def make_entry(
 
 
 def follows(previous: Position, entries: Iterable[Entry]) -> bool:
-    """Return whether `entries` continue the log at `previous`, by index, ballot and hash."""
+    """Return whether `entries` are a valid continuation of a log that ends at `previous`."""
     index, ballot, digest = previous
     for entry in entries:
         if entry.index != index + 1 or entry.ballot < ballot:
@@ -209,7 +209,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, array_like=True):
     voters_index: Number
     voters_ballot: Ballot
     voters: VoterSet
-    """Committed voter set in effect at `position`, from the entry at `voters_index`."""
+    """The committed voter set as of `position`. It comes from the log entry at `voters_index`."""
     size_bytes: Number
     digest: Hash
     """BLAKE2b hash (16 bytes) of the whole file."""

@@ -208,7 +208,9 @@ class Reservation:
     actor: str = ""
     """Name of the client that made the reservation."""
     version: int = 0
-    """Seq of the last change. For an expired reservation, the last seq before it expired."""
+    """Seq of the last change. If the reservation has expired, this is the seq of the last command
+    before the expiry.
+    """
     as_of: int = field(default=0, eq=False, kw_only=True)
     """Seq at which this value was read."""
     replayed: bool = field(default=False, eq=False, kw_only=True)
@@ -234,9 +236,9 @@ class CountLine:
 
 @frozen
 class Count:
-    """A physical count of the stock at one location, which the manual calls a stocktake.
+    """A stocktake, which is a physical count of the stock at one location.
 
-    It does not change the stock until it is applied.
+    The stock does not change until the stocktake is applied.
     """
 
     id: int
@@ -307,9 +309,7 @@ class Receipt(_LazyLevels):
 
 
 def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Receipt:
-    """Set up a new receipt so that it calls `make` when `levels` is first read. Return the
-    receipt.
-    """
+    """Make a receipt compute its `levels` lazily by calling `make`. Return the receipt."""
     object.__delattr__(receipt, "levels")
     object.__setattr__(receipt, "_make_levels", make)
     return receipt
@@ -376,16 +376,16 @@ class Change:
     """
     reason: str = ""
     reference: str | None = None
-    """The command's reference.
+    """The command's reference, or None if its operations have different references.
 
-    If an `execute` combines operations with different references, this is None. If their reasons
-    differ, `reason` is empty. `entries` has the reference and reason of each operation.
+    Likewise, `reason` is empty if the operations have different reasons. See `entries` for the
+    values of each operation.
     """
     lines: tuple[ChangeLine, ...] = ()
     subjects: tuple[Subject, ...] = ()
     """Affected objects other than levels, such as items and reservations."""
     entries: tuple[LedgerEntry, ...] = ()
-    """Ledger entries of the change: one per line of each operation, with its own reference."""
+    """Ledger entries of the change. There is one entry for each line of each operation."""
 
     @property
     def subject(self) -> Subject | None:

@@ -1,7 +1,7 @@
 """The monotonic clock, and the time that this machine has spent suspended.
 
-During a suspend the monotonic clock stops while the wall clock continues. That difference must not
-be mistaken for a clock jump.
+While the machine is suspended, the monotonic clock stops but the wall clock keeps running. Knowing
+the suspended time lets callers tell this apart from a clock jump.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _CLOCK_BOOTTIME: int | None = getattr(time, "CLOCK_BOOTTIME", None)  # Linux onl
 def monotonic_us() -> int:
     """Return the monotonic time in microseconds.
 
-    Modules that import this function must be listed in `testing.clock`.
+    If you import this function in a new module, add that module to the list in `testing.clock`.
     """
     return time.monotonic_ns() // 1_000
 

@@ -70,9 +70,9 @@ def _asyncio_loop() -> asyncio.AbstractEventLoop | None:
 
 
 def task_check() -> Callable[[], bool]:
-    """Return a function that checks whether its caller is a task of the current event loop.
+    """Return a function that checks whether it is called from the current event loop.
 
-    The check runs on every call, and `asyncio.get_running_loop` would cost several times as much.
+    The function is several times faster than `asyncio.get_running_loop`.
     """
     loop = _asyncio_loop()
     if loop is None:
@@ -158,12 +158,11 @@ class Detached:
 
 
 async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> None:
-    """Close an exit stack that cancels a task group.
+    """Close an exit stack that contains a task group.
 
-    `error` is the exception that the `async with` block raised, if any. An ordinary exception is
-    not passed to the task group, because the group would wrap it. A cancellation is passed to the
-    group. Otherwise the group would raise a new cancellation, and an outer scope could swallow a
-    Ctrl-C.
+    `error` is the exception from the `async with` block, if any. It is passed to the task group
+    only if it is a cancellation, so that Ctrl-C is not swallowed. The task group would wrap any
+    other error in an exception group.
     """
     if _asyncio_loop() is not None and isinstance(error, anyio.get_cancelled_exc_class()):
         await stack.__aexit__(type(error), error, error.__traceback__)
@@ -252,9 +251,7 @@ class SocketReader(Generic[T]):
 
 
 class Alarm:
-    """Wakes a single waiting task when the most recently set deadline passes, or when `ring` is
-    called.
-    """
+    """Wakes one waiting task at a deadline, or earlier if `ring` is called."""
 
     def __init__(self) -> None:
         self._new_future = future_maker()
@@ -271,7 +268,9 @@ class Alarm:
         restart it than to replace the timer on every change.
         """
         self._timer_at = 0.0
-        """Deadline of `_timer`. On uvloop, a timer that is due immediately has no `when` method."""
+        """Deadline of `_timer`. It is stored here because some uvloop timers have no `when`
+        method.
+        """
         self._scope = anyio.CancelScope()
 
     def ring(self) -> None:

@@ -17,7 +17,7 @@ TEXT_CHARS_MAX = 4_096
 in any message.
 """
 ITEMS_MAX = 65_536
-"""Maximum length of a list field. Even the largest message cannot hold this many log entries."""
+"""Maximum length of a list field. The limit is high enough for any valid message."""
 HASH_BYTES = 16
 
 Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]

@@ -21,9 +21,11 @@ class Gap(msgspec.Struct):
 class Reordering(Generic[Segment]):
     """Buffers out-of-order segments and tracks the gaps between them.
 
-    Invariant: each segment in `next` .. `known - 1` is in exactly one of `early` and `gaps`, and
-    the keys of `gaps` ascend. While there are no gaps, `next` equals `known`, and the caller
-    increments both when it consumes the next segment.
+    Invariant: every segment from `next` to `known - 1` is either buffered (in `early`) or missing
+    (in `gaps`). The keys of `gaps` are in ascending order.
+
+    If there are no gaps, `next` equals `known`. The caller then consumes segments directly, and
+    increments both numbers.
     """
 
     __slots__ = ("_bytes_max", "_size_of", "early", "early_bytes", "gaps", "known", "next")
@@ -66,8 +68,8 @@ class Reordering(Generic[Segment]):
         self.known = max(self.known, end)
 
     def close_gap(self, segment: Segment) -> Iterator[Segment]:
-        """Accept the first missing segment. Yield it, and then the buffered segments that directly
-        follow it.
+        """Fill the first gap with `segment`, and yield all segments that can now be delivered in
+        order.
         """
         del self.gaps[self.next]
         self.next += 1

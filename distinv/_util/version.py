@@ -1,4 +1,6 @@
-"""The installed version of distinv. Reading it is slow, so import this module late."""
+"""The installed version of distinv. Looking it up is slow, so import this module only when
+needed.
+"""
 
 from importlib.metadata import PackageNotFoundError, version
 

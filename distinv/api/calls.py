@@ -141,9 +141,7 @@ class Call(Generic[T_co]):
     idempotency_key: str | None
     read: Callable[[Accepted, str | None], T_co]
     sellable_by_default: tuple[str, ...] = ()
-    """Locations for which the caller omitted `sellable`, so that they become sellable by
-    default.
-    """
+    """Names of the locations for which the caller did not pass `sellable`."""
 
     def encode(self) -> bytes:
         """Encode the command.

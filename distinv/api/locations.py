@@ -44,8 +44,8 @@ def needs_fallback(call: Call[Any], error: DistinvError) -> bool:
 
 
 def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
-    """Replace each `EnsureLocation` operation with a `PutLocation` that leaves `sellable`
-    unchanged.
+    """Replace each `EnsureLocation` with an equivalent `PutLocation`, which older servers
+    support.
     """
     sellable = {each.name: each.sellable for each in existing}
     operations: list[Operation] = []
@@ -62,7 +62,7 @@ def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
 
 
 def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:
-    """Return a copy of the call whose result is the pair (original result, raw outcome)."""
+    """Wrap a call so that it returns the raw outcome along with its usual result."""
     changed: Call[Any] = call
     return evolve(changed, read=lambda accepted, key: (call.read(accepted, key), accepted))
 

@@ -330,10 +330,10 @@ def _still_open(reservation: Reservation) -> Reservation:
 def _blocking_hold(
     method: Method[P, AbstractAsyncContextManager[Reservation]],
 ) -> Method[P, AbstractContextManager[Reservation]]:
-    """Build the blocking version of `hold`, with the signature and docstring of the async `method`.
+    """Build the blocking version of `hold`.
 
-    The blocking version never calls `method`. That would be unsafe, because an event loop closes
-    all its async generators when it shuts down.
+    Only the signature and docstring are taken from `method`. Calling `method` would be unsafe,
+    because it is an async generator, and an event loop that shuts down would close it.
     """
 
     @contextmanager

@@ -45,10 +45,10 @@ class StockCopy:
         self.items: dict[str, Item] = {}
         self.locations: dict[str, Location] = {}
         self.reorder_points: dict[str, int] = {}
-        """Maps SKUs to their reorder points, where known.
+        """The known reorder points, by SKU.
 
-        The reorder point of every low-stock item is known, because the history records a reorder
-        point whenever the stock crosses it.
+        Some may be missing, but never for an item that is low on stock. The history includes an
+        item's reorder point whenever the item becomes low on stock.
         """
         self._levels: dict[str, dict[str, _Quantities]] = {}
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
@@ -218,5 +218,5 @@ def _is_gtin(code: str) -> bool:
 
 
 def _normal(code: str) -> str:
-    """Zero-pad a GTIN, because scanners may send a UPC with or without the EAN's leading zero."""
+    """Pad a numeric barcode to 14 digits, because some scanners omit leading zeros."""
     return code.zfill(14) if _is_gtin(code) else code

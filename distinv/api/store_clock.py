@@ -14,9 +14,7 @@ from distinv.config import SECOND, Timing
 from distinv.core.clocks import LogTime, WallClock
 
 _STEP_US = 24 * 3_600 * SECOND
-"""Largest step of a custom clock that counts as elapsed time. A larger step means that the clock
-was set.
-"""
+"""If a custom clock jumps forward, at most this much of the jump counts as elapsed time."""
 
 Reading = tuple[int, int]
 """A wall-clock time and a monotonic time, both in microseconds."""
@@ -39,9 +37,7 @@ class StoreClock:
 
 
 def _machine_clock() -> Callable[[], Reading]:
-    """Return a function that reads the system clock, and accepts a clock jump only once the jump
-    has persisted.
-    """
+    """Return a function that reads the system clock and ignores short-lived jumps."""
     wall = WallClock(Timing().max_clock_skew_us)
 
     def read() -> Reading:

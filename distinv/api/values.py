@@ -163,7 +163,10 @@ def state_number(name: str) -> int:
 
 
 def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
-    """Convert a reservation row. A state from a newer release appears as held, with no lines."""
+    """Convert a reservation row to a `Reservation`.
+
+    If this release does not know the row's state, the reservation is shown as held and empty.
+    """
     lines = row.lines if row.state in _STATES else ()
     return Reservation(
         row.id,
@@ -227,10 +230,10 @@ def closed_error(reservation: Reservation) -> errors.ReservationClosed:
 
 @contextmanager
 def reading_replayed_result(key: str | None) -> Iterator[None]:
-    """Convert Unavailable to OutcomeUnknown while fetching the result of a command that was applied
-    earlier.
+    """Convert Unavailable to OutcomeUnknown.
 
-    Unavailable would wrongly tell the caller that the command was not applied.
+    Use this while reading the result of a command that was already applied. Unavailable would
+    wrongly tell the caller that the command was not applied.
     """
     try:
         yield
@@ -289,10 +292,11 @@ class Resolution:
     outcome: Outcome | None
 
     def conclude(self) -> Receipt | RejectionError | None:
-        """Return the receipt, the rejection's error, or None if the command had no effect.
+        """Return a receipt if the command was applied, or an error if it was rejected. Otherwise,
+        return None.
 
-        For an explicit key, None means "no effect so far". Raises OutcomeUnknown if the outcome is
-        undecided or no longer stored.
+        If the caller chose the idempotency key, the command may still be applied after None is
+        returned. Raises OutcomeUnknown if the outcome is undecided or no longer stored.
         """
         if self.status is KeyStatus.ABSENT or self.status is KeyStatus.NEVER:
             return None

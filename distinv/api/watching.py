@@ -60,15 +60,15 @@ HistoryPosition = tuple[int, int]
 """Position of a history row: its seq, and its number within that seq."""
 
 _END = 1 << 62
-"""A row number that is higher than any real one, and so marks the end of the rows for a seq."""
+"""Sentinel row number that sorts after all real row numbers."""
 
 
 @frozen
 class WatchToken:
     """A position in the history. A watch has reported all changes up to this position.
 
-    A history row can contain several changes. If only some changes in the last row have been
-    reported, `parts` is their number.
+    A history row can contain several changes. If the watch stopped partway through a row, `parts`
+    counts the changes that it has reported from that row.
     """
 
     cluster: int
@@ -76,8 +76,8 @@ class WatchToken:
     number: int
     parts: int | None = None
     checksum: int | None = None
-    """Checksum of the last row at or before this position. It reveals whether a restore has
-    replaced that row.
+    """Checksum of the last row up to this position. It is used to detect that the cluster was
+    restored from a backup.
     """
 
     def __str__(self) -> str:
@@ -87,8 +87,8 @@ class WatchToken:
 
     @property
     def position(self) -> tuple[int, int]:
-        """The position after which the watch continues. If a row was only partly reported, it is
-        read again.
+        """The position of the last row that was reported in full. The watch continues after that
+        row.
         """
         if self.parts is None:
             return self.seq, self.number
@@ -266,10 +266,9 @@ class Watch:
 
 
 def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> bool:
-    """Return whether the server's history differs from the history that the token refers to.
+    """Return whether the server's history differs from the token's history.
 
-    If the server has not reached the token's position, this counts as a difference only for a
-    linearizable read.
+    After a linearizable read, also return True if the server is behind the token.
     """
     if token.checksum is None:
         return False
@@ -327,19 +326,16 @@ def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
 
 
 def _operations(effects: tuple[Effect, ...]) -> Sequence[Effect]:
-    """Return the effects of a command. If the command applied a stocktake, omit the reservations
-    that it released.
-    """
+    """Return a command's effects, leaving out any reservation releases that a stocktake caused."""
     if any(effect.kind == Kind.APPLY_COUNT for effect in effects):
         return [effect for effect in effects if effect.kind != Kind.RELEASE]
     return effects
 
 
 def _shared(effects: Sequence[Effect]) -> tuple[str, str | None]:
-    """Return the reason and the reference of a group of effects.
+    """Return the reason and the reference that all the effects have in common.
 
-    If the effects have different reasons, the reason is empty. If they have different references,
-    the reference is None.
+    The reason defaults to an empty string, and the reference to None.
     """
     reasons = {each.about.reason or DEFAULT_REASONS.get(each.kind, "") for each in effects}
     references = {each.about.reference or None for each in effects}

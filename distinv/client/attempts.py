@@ -60,13 +60,14 @@ _ADVICE = "Send it again with the same key, or use `resolve(error.idempotency_ke
 class _Key:
     in_flight: int = 0
     events: int = 0
-    """Number of attempts and interruptions so far.
+    """Counter that increases whenever an attempt starts or is interrupted.
 
-    If this number changes during an attempt, the result of that attempt is not treated as the final
-    outcome for the key.
+    A call compares this counter before and after it runs. If the counter has changed, the call's
+    result may not be final.
     """
     doubts: dict[int, dict[int, int]] = Factory(dict)
-    """Maps a cluster id and a session id to the number of the session's last abandoned command.
+    """The number of each session's last abandoned command, stored as
+    `doubts[cluster_id][session_id]`.
 
     The cluster id is 0 if the client did not know it.
     """
@@ -137,7 +138,7 @@ class Attempt:
     events: int
     """Value of `entry.events` when the call began."""
     was_first: bool
-    """Whether no other call with the key was in flight when this call began."""
+    """Whether this was the only call using the key when it began."""
 
 
 class Attempts:
@@ -162,10 +163,9 @@ class Attempts:
             return Attempt(key, entry, entry.events, entry.in_flight == 1)
 
     def end(self, attempt: Attempt, error: DistinvError | None) -> DistinvError | None:
-        """Record that a call is no longer in flight, and return the error to raise to its caller.
+        """Record that a call has ended. Return the error that its caller should see.
 
-        If `error` is None, the outcome still counts as unknown until the caller receives the
-        result. See `settle`.
+        Even a successful call has an unknown outcome until `settle` is called.
         """
         key, entry = attempt.key, attempt.entry
         with _TABLE.lock:
@@ -214,16 +214,12 @@ class Attempts:
             return self._checked(key, error)
 
     def has_overtaken(self, attempt: Attempt) -> bool:
-        """Return whether another client made an earlier call with the same key, and that call may
-        still be in flight.
-        """
+        """Return whether another client may still be running an earlier call with the same key."""
         with _TABLE.lock:
             return not attempt.was_first and attempt.entry.in_flight > self._in_flight[attempt.key]
 
     def abandoned(self, key: str) -> list[str]:
-        """Return the session keys of earlier attempts with this idempotency key whose outcome is
-        unknown.
-        """
+        """Return the session keys of the abandoned attempts that used this idempotency key."""
         with _TABLE.lock:
             entry = _TABLE.keys.get((self._cluster_name, key))
             sessions = entry.doubts.get(self._cluster_id(), {}) if entry else {}
@@ -262,9 +258,10 @@ class Attempts:
     ) -> T | None:
         """Look up the outcome of a key by calling `lookup`.
 
-        None is returned only if no attempt can still be applied. The function `fence` must return
-        whether it has made the outcomes of all abandoned attempts final. If an attempt may have
-        been applied, Unavailable is converted to OutcomeUnknown.
+        Return None only if the command can no longer be applied. `fence` tries to make the outcomes
+        of abandoned attempts final, and returns whether it succeeded.
+
+        If an attempt may have been applied, Unavailable is converted to OutcomeUnknown.
         """
         name = self._cluster_name, key
         with _TABLE.lock:
@@ -320,8 +317,8 @@ def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
     sentences = re.split(r"(?<=\.) ", str(cause))
     why = "".join(f" {each}" for each in sentences if "not applied" not in each)
     error = OutcomeUnknown(
-        "Another attempt with this idempotency key may have been applied. This call could not "
-        f"determine the outcome ({cause.code}).{why} {advice}",
+        "Another attempt with this idempotency key may have been applied. Its outcome could not "
+        f"be determined ({cause.code}).{why} {advice}",
         idempotency_key=key,
     )
     error.__cause__ = cause

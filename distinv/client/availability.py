@@ -37,7 +37,9 @@ class ConnectionProblems:
     """
 
     def __init__(self, cluster_name: str, *, has_key: bool) -> None:
-        """`has_key` is true if the client has a key or a credential."""
+        """Create the record of problems. `has_key` is true if the client has a key or a
+        credential.
+        """
         self._cluster_name = cluster_name
         self._has_key = has_key
         self._denied: Notice | None = None

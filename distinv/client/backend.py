@@ -145,8 +145,8 @@ class ClientBackend(Backend):
         return value
 
     async def _confirm(self, rejection: RejectionError, attempt: Attempt, deadline: int) -> None:
-        """Raise OutcomeUnknown if an earlier attempt may take effect even though this one was
-        rejected.
+        """Confirm that a rejection is final. Raises OutcomeUnknown if an earlier attempt may still
+        take effect.
         """
         key = attempt.key
         if isinstance(rejection, IdempotencyKeyReused):
@@ -200,8 +200,9 @@ class ClientBackend(Backend):
         return True
 
     async def _decide(self, key: str, deadline: int) -> Resolution:
-        """Look up the outcome for a key. For a session key, first ensure that the outcome is
-        final.
+        """Look up the outcome of a command.
+
+        If `key` is a session key, first make sure that the outcome can no longer change.
         """
         driver = self.require_driver()
         session = driver.session
@@ -233,7 +234,10 @@ class ClientBackend(Backend):
         return await self._query_until(prepared, deadline, read == "linearizable", min_seq or 0)
 
     async def next_history(self, watch: Watch) -> History:
-        """Return the next history rows. After the first response, retry through outages."""
+        """Return the next history rows.
+
+        Only the first query of a watch fails during an outage. Later queries are retried.
+        """
         if not watch.answered:
             return await self.query(watch.query())
         half_us = self.timeout_us // 2  # Leave time for the response to arrive before the deadline.

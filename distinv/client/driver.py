@@ -31,7 +31,7 @@ LOGGER = logging.getLogger("distinv.client")
 
 NOTICED_MAX = 20
 _CALLS_PER_TURN = 32
-"""Maximum number of calls that share a turn."""
+"""Maximum number of calls that are sent together in one iteration of the I/O loop."""
 
 
 def log_plugin_error(text: str, error: Exception) -> None:
@@ -90,7 +90,8 @@ class ClientDriver:
     def close(self) -> None:
         """Stop, and send `Goodbye` to the servers.
 
-        A forked child sends nothing, because it would reuse its parent's nonces.
+        A forked child process sends nothing, because it must not reuse its parent's encryption
+        nonces.
         """
         self.stop()
         if self.failure is None and os.getpid() == self._pid:
@@ -218,9 +219,7 @@ class ClientDriver:
         self._alarm.set(max(0, self._due - now) / SECOND)
 
     def _note(self, notice: Notice) -> None:
-        """Log a warning unless it has already been logged. The same warning recurs until its cause
-        is fixed.
-        """
+        """Log a warning, unless it has already been logged."""
         if notice in self.warnings:
             return
         host, port = notice.address

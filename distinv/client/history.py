@@ -34,9 +34,7 @@ class HistoryCheck:
         """Forget the history seen so far."""
         self._mark = b""
         self._holder: _Process = (NodeId(0), 0)
-        """The server process whose history is known to include everything that this client has
-        seen.
-        """
+        """The server process that is known to have every change that this client has seen."""
         self.restart()
 
     def restart(self) -> None:
@@ -63,10 +61,10 @@ class HistoryCheck:
         return server, self._endpoint.boot_of(server)
 
     def saw(self, server: NodeId, mark: bytes, *, checked: bool) -> None:
-        """Record the history position (`mark`) that a response reports.
+        """Record the history position from a server's response.
 
-        `checked` is true if the server had to pass the history check before it received the
-        request.
+        `checked` is true if the request was sent only after the server had passed the history
+        check.
         """
         if mark > self._mark:
             process = self._process(server)

@@ -159,8 +159,8 @@ def check_done(status: ClusterStatus, step: str, key: str, applied_by: Container
         left = [server for server in status.servers if server.node not in sealing]
     if any(server.node in applied_by and server.role != UNREACHABLE for server in left):
         raise InvalidRequest(
-            "a concurrent key change has undone this step; agree on one key and continue with "
-            "it (`distinv key` lists the keys)"
+            "someone else changed the keys at the same time and undid your change; run `distinv "
+            "key` to list the keys, and agree on one key before you continue"
         )
     names = ", ".join(dict.fromkeys([*_unreachable(status), *[server.name for server in left]]))
     if names:
@@ -199,7 +199,7 @@ def check_no_concurrent_add(before: ClusterStatus, after: ClusterStatus, key: st
     others = [each.fingerprint for each in after.keys if each.fingerprint not in known]
     if others:
         raise InvalidRequest(
-            f"the key {' and '.join(others)} was added at the same time as your key {key}; "
+            f"someone else added the key {' and '.join(others)} while you were adding {key}; "
             "decide which key to keep, and remove the other with `distinv key drop`"
         )
 
@@ -240,7 +240,7 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
         raise InvalidRequest(f"this client is using the key {key}; pass the new key with --key")
     if unreachable := _unreachable(status):
         raise InvalidRequest(
-            f"{', '.join(unreachable)} cannot be reached, and may have no key other than {key}: "
+            f"{', '.join(unreachable)} cannot be reached, and {key} may be the only key there: "
             f"{_UNREACHABLE_ADVICE}"
         )
     others = {node for each in status.keys if each is not found for node in each.having}

@@ -176,8 +176,10 @@ class LiveStock(LiveReads):
 
     @property
     def is_current(self) -> bool:
-        """Whether the data is up to date, as confirmed within the last three seconds by a server
-        that has a leader.
+        """Whether the data is up to date.
+
+        This is true if a server confirmed the data in the last three seconds. Servers without a
+        leader do not count.
         """
         return self._current
 

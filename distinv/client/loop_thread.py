@@ -191,9 +191,9 @@ class LoopThread:
 
 
 def _gevent_loop() -> asyncio.AbstractEventLoop:
-    """Return an event loop that yields to other greenlets.
+    """Return an event loop that lets other greenlets run while it waits.
 
-    This is needed because, under gevent, the threads that the loop starts are greenlets.
+    Under gevent, the loop's worker threads are greenlets, and an ordinary loop would block them.
     """
     import asyncio
 

@@ -16,7 +16,7 @@ from distinv.config import Timing
 from distinv.entry import NodeId
 
 _PINGS = 3
-"""Number of pings per server in a round. The first may only establish the link."""
+"""Number of pings sent to each server per round. The first ping may be needed just to connect."""
 
 
 class Nearest:
@@ -49,7 +49,7 @@ class Nearest:
             self.due_at = self._began = now
 
     def pings_again(self, now: int) -> bool:
-        """Advance the round. Return True to ping again, or False if it is time to call `choose`."""
+        """Return whether to ping the servers again. If not, the caller should call `choose`."""
         self._left -= 1
         self.due_at = now + self._timing.client_ping_us if self._left >= 0 else None
         oldest = now - _PINGS * self._timing.client_ping_us

@@ -8,7 +8,9 @@ from typing import Any, NamedTuple, Protocol
 from distinv.errors import DistinvError
 
 COMPACT_AT = 1_024
-"""Number of stale deadlines allowed in the heap, in addition to one per pending call."""
+"""Number of obsolete deadlines that the heap may accumulate before it is rebuilt. One more is
+allowed for each pending call.
+"""
 
 
 class Completion(NamedTuple):

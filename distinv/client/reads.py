@@ -60,20 +60,20 @@ class PendingRead:
     admin: tuple[str, int, bool, str] | None = None
     """The tuple (action, server, confirmed, name) for an admin request, or None for a read."""
     patience_us: int = 0
-    """Time for which the server may hold the response while there are no changes."""
+    """Time that the server may wait for new changes before it responds."""
     begun: bool = False
     """Whether a leader may have started to process the request.
 
     This is true if a response was lost, or if a server told the client to retry.
     """
     unsettled: bool = False
-    """Whether the request may have taken effect. Unlike `begun`, this ignores responses that only
-    say that there is no leader.
+    """Whether the request may have taken effect. A "no leader" response sets `begun`, but not this
+    flag.
     """
     sent_at: int = 0
     timeouts: int = 0
-    """Number of times since the last response that this request timed out although the server was
-    alive.
+    """Number of consecutive timeouts of this request. Timeouts caused by a dead server are not
+    counted.
     """
     reason: str = ""
     """Reason why the last attempt failed."""
@@ -165,7 +165,9 @@ class Reads:
         return self._strict if read.linearizable else self._local
 
     def detach(self, read: PendingRead) -> DistinvError | None:
-        """Drop a cancelled request. For an admin request, return its outcome as an error."""
+        """Drop a cancelled request. If it was an admin request, return an error that says whether
+        it may still take effect.
+        """
         end = None if read.admin is None else self._unanswered(read)
         self._calls.abandon(read.id)
         self._drop(read)
@@ -300,8 +302,7 @@ class Reads:
     def deadline(self, *, paused: bool = True) -> int | None:
         """Return the time of the next timeout.
 
-        If `paused` is true and a paused queue resumes before that timeout, return the time at which
-        it resumes.
+        If `paused` is true, the end of a queue's backoff also counts as a timeout.
         """
         first = self._timeout_at if self.in_flight else None
         for queue in self._queues if paused else ():

@@ -60,7 +60,7 @@ class SilenceDetector:
         reset this time.
         """
         self.timeout_us = timing.client_silence_us
-        """Time for which the current server may be silent."""
+        """Time to wait for a silent server before giving up on it."""
         self._timing = timing
         self._interval_us = timing.client_ping_us
         self._pinged_at = 0
@@ -72,7 +72,9 @@ class SilenceDetector:
         self._double(min(self._doublings + 1, DOUBLINGS_MAX))
 
     def answered(self) -> None:
-        """Record that no response is pending. If the timeouts were increased, halve them."""
+        """Record that the server has answered, and move the timeouts one step back toward their
+        defaults.
+        """
         self.pending_since = None
         if self._doublings:
             self._double(self._doublings - 1)
@@ -100,9 +102,9 @@ class SilenceDetector:
             self.pending_since = now
 
     def probes(self, since: int, now: int) -> bool:
-        """Return whether to check that the server's port is still open.
+        """Return whether to check that a silent server's port is still open.
 
-        This returns True only once in each period of silence.
+        The port is checked only once each time the server goes silent.
         """
         if now - since < 2 * self._timing.client_ping_us:
             self._probed = False
@@ -146,13 +148,11 @@ class LeaderProbe:
         current server.
         """
         self.ping_at: int | None = None
-        """Time at which to ping the leader again. It is set when the current server rejects a
-        request that needs the leader.
-        """
+        """Time at which to ping the leader again, or None."""
         self.is_untried = False
-        """Whether the client has yet to send a request to the newly reported leader.
+        """True until the client sends its first request to the new leader.
 
-        If so, any rejections must have come from an earlier leader.
+        A rejection that arrives before then must come from an earlier leader.
         """
         self.first_ping_at: int | None = None
         """Time at which to send the first ping. If several leaders are reported by then, only the
@@ -166,7 +166,7 @@ class LeaderProbe:
         self._ping_us = ping_us
         self._named_us = named_us
         self._hint_at = 0
-        """Earliest time at which another unverified leader hint is treated as new."""
+        """Unverified reports of a new leader are ignored until this time."""
 
     def on_hint(self, now: int, *, certain: bool) -> bool:
         """Record that a server reported a different leader, and return whether to act on the

@@ -98,7 +98,7 @@ class Router:
         self._seek = encode(Discover(cluster_name))
         self._problems = ConnectionProblems(cluster_name, has_key=bool(endpoint.key_prints))
         self._avoid: NodeId | None = None
-        """The most recently abandoned server. Any other server is preferred to it."""
+        """The server that the client last left. The client picks it again only as a last resort."""
         self._lost_at = 0
         """Time when the current server was lost. Only servers seen since then count as alive."""
         self._settle_at: int | None = None
@@ -111,7 +111,7 @@ class Router:
         self._searched_at: int | None = None
         self._silence = SilenceDetector(timing)
         self._fell_silent: NodeId | None = None
-        """The most recently abandoned server, if it was abandoned for being silent."""
+        """The server that the client last left, if the client left because of a timeout."""
         self._unreachable: NodeId | None = None
         """A reported leader that has not answered this client's pings."""
         self._unreachable_since = 0
@@ -121,7 +121,9 @@ class Router:
         """Latency-based server selection, used only on a shared log."""
         self._probes: list[Address] = []
         self._forked: dict[NodeId, int] = {}
-        """Servers that lack this client's history, with the time at which they reported it."""
+        """Servers that are missing changes that this client has seen. Each value is the time of
+        detection.
+        """
         self._duplicate_clusters: dict[int, int] = {}
         """Ids of other clusters with the same name, with the time at which each was first seen."""
         self._seen_at = 0
@@ -129,7 +131,7 @@ class Router:
 
     @property
     def ready(self) -> bool:
-        """Whether there is a current server, and the client is not waiting for a better one."""
+        """Whether the client has chosen a server and is not about to switch to the leader."""
         return self.current is not None and self._leader_probe.waits_until is None
 
     def unavailable(self, reason: str) -> DistinvError:
@@ -151,7 +153,7 @@ class Router:
 
     @property
     def _unreachable_leader(self) -> Server | None:
-        """The reported leader, if it does not answer this client."""
+        """The leader, if this client cannot reach it. Otherwise None."""
         leader = self.table.leader
         return (
             self.table.get(leader) if leader is not None and leader == self._unreachable else None
@@ -168,8 +170,8 @@ class Router:
     def cut_off(self, now: int) -> bool:
         """Return whether the leader is up, but this client cannot reach it.
 
-        In that case, the current server must forward requests to the leader. The leader is assumed
-        to be up if the current server has not reported losing it within the timeout.
+        In that case, the current server must forward requests to the leader. The leader counts as
+        up if the current server still follows it after the client's timeout.
         """
         return (
             self._unreachable is not None
@@ -216,12 +218,11 @@ class Router:
         return at != server.source_address and not server.seen_since(self._lost_at)
 
     def _admit_cluster(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
-        """Return whether a beacon comes from this client's cluster. The client may adopt the
-        sender's cluster first.
+        """Return whether a beacon comes from this client's cluster.
 
-        A client stays with the first cluster that it finds under the configured name, because its
-        session and data would be invalid in any other cluster. A client with no session and no data
-        may switch clusters if all its servers are gone.
+        The client stays with the first cluster that it finds, because its session and data would be
+        invalid in any other cluster. It may switch to the sender's cluster only if it has no
+        session, no data and no reachable server.
         """
         endpoint = self._endpoint
         if beacon.cluster_id and endpoint.cluster_id == 0:
@@ -336,8 +337,8 @@ class Router:
     def _has_better_list(self, server: Server, message: Servers) -> bool:
         """Return whether the sender's server list should replace the client's list.
 
-        The ballot alone does not decide this. A follower may have lost contact with the leader
-        without noticing, and then has an outdated list with the current ballot.
+        Comparing ballots is not enough, because a disconnected follower can have the current ballot
+        but an outdated list.
         """
         served = self.current is not None and not self.leaderless
         heads = server.node in (self.current, None if self._nearest else message.leader)
@@ -346,8 +347,8 @@ class Router:
     def _on_leaderless_list(self, server: Server, message: Servers, now: int) -> None:
         """Handle a server list from a server that has lost its leader.
 
-        The loss is recorded even if the list has an old ballot. Other servers may have a new leader
-        and a more accurate list.
+        The server is always marked as having no leader. Its list is ignored if its ballot is
+        outdated.
         """
         server.follows = 0
         if server.node != self.current:
@@ -409,10 +410,9 @@ class Router:
     # --- Choosing a server --------------------------------------------------------------------
 
     def _consider(self, server: Server, now: int) -> None:
-        """Make `server` the current server if it is the best choice, or else wait briefly for a
-        better one.
+        """Switch to `server` if it is the best choice. Otherwise, wait briefly for a better server.
 
-        This is called only while there is no current server.
+        This is called only when the client is not using any server.
         """
         leader = self.table.leader if self.table.leader != self._avoid else None
         good = server.node != self._avoid and server.follows != 0
@@ -496,10 +496,12 @@ class Router:
         return True
 
     def move_to_leader(self, now: int, *, is_new: bool = False, resend: bool = False) -> None:
-        """Ping the leader, and switch to the leader when it answers.
+        """Ping the leader, and switch to it when it answers.
 
-        If `is_new` is true, restart the wait for an answer. If `resend` is true and the leader does
-        not answer, resend pending requests to the current server.
+        Args:
+            now: The current time.
+            is_new: Whether to restart the timeout.
+            resend: Whether to resend pending requests to the current server if the ping times out.
         """
         leader = self.table.leader
         waits = self._leader_probe.waits_until is not None
@@ -581,7 +583,7 @@ class Router:
         self._search_at = now + pause
 
     def ping(self, node: NodeId, now: int) -> None:
-        """Ping a server, and also look for it at any new address that other servers report."""
+        """Ping a server. If the server is reported to have moved, also try its new address."""
         endpoint, server = self._endpoint, self.table.get(node)
         connected = endpoint.connected(node)
         if server is not None and server.reported_address is not None:

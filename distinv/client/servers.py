@@ -24,7 +24,7 @@ class Server:
     seek_after: int = 0
     """Earliest time at which another discovery request may be sent to `reported_address`."""
     heard_at: int | None = None
-    """Time of the last fresh message from the server."""
+    """Time when the server was last known to be alive."""
     follows: int | None = None
     """Id of the server's leader, 0 if it has none, or None if this is unknown."""
     role: str = ""
@@ -133,9 +133,9 @@ class ServerTable:
             del self._servers[min(candidates, key=lambda node: self._servers[node].heard_at or 0)]
 
     def learn_leader(self, leader: NodeId, ballot: Ballot | None) -> bool:
-        """Apply a leader hint, and return whether anything changed.
+        """Record which server is reported to be the leader, and return whether anything changed.
 
-        A hint without a ballot is always accepted.
+        A report with an outdated ballot is ignored. A report without a ballot is always accepted.
         """
         if ballot is None:
             changed = leader != self.leader
@@ -150,8 +150,8 @@ class ServerTable:
     def best_alive(self, since: int, avoid: NodeId | None) -> Server | None:
         """Return the best server seen since `since`, or None.
 
-        The criteria, in order of importance, are that the server is not `avoid`, that it is the
-        leader, and that it has a leader.
+        The leader is the best choice, followed by any server that has a leader. The server `avoid`
+        is the last resort.
         """
         alive = [server for server in self._servers.values() if server.seen_since(since)]
         return max(alive, key=lambda server: self._merit(server, avoid), default=None)

@@ -54,7 +54,7 @@ from distinv.wire.messages import (
 )
 
 NOTICES_MAX = 16
-"""Maximum number of notices buffered between calls to `take_notices`. Dropped notices recur."""
+"""Maximum number of buffered notices. Any further notices are dropped."""
 GOODBYE_SINCE = 3
 """Protocol version that introduced `Goodbye`."""
 
@@ -130,9 +130,9 @@ class ClientSession:
         self.notices: list[Notice] = []
         """Buffer for `take_notices`."""
         self._expected_at: int | None = None
-        """Time that `deadline` last returned.
+        """Time at which the session expects to be called next.
 
-        If the session is called much later than this time, the process must have been paused.
+        A much later call means that the process was paused.
         """
         self._handlers: dict[type, Callable[[Server, Any, int], None]] = {
             Reply: self._on_reply,
@@ -496,9 +496,9 @@ class ClientSession:
         return sent
 
     def _pump_session_closes(self, server_id: NodeId, now: int, cut_off: bool) -> bool:
-        """Send pending requests to close sessions, and switch to the leader.
+        """Send the pending session close requests, and switch to the leader.
 
-        Only the leader can close a session. Other servers ignore the request without replying.
+        Only the leader can close a session. Other servers silently ignore these requests.
         """
         requests = self._closer.due_requests(now, pass_on=cut_off)
         if not requests:

@@ -20,9 +20,10 @@ SERVING = ("leader", "relay")
 _RECENT_S = 30
 _NAMED_MAX = 12
 _LOW_DISK_BYTES = (32 << 20, 1 << 30)
-"""Lower and upper bound on the free space below which a disk counts as nearly full.
+"""Minimum and maximum threshold for the low disk space warning.
 
-Within these bounds, the threshold is a tenth of the disk. The alert rule uses the same values.
+The threshold is a tenth of the disk's size, clamped to this range. The alert rule uses the same
+values.
 """
 
 
@@ -68,7 +69,7 @@ class ServerStatus:
     votes: bool
     """Whether the server is in the latest known voter set."""
     no_quorum_us: int | None
-    """Time for which the server has had no leader backed by a quorum, or 0 if it has one."""
+    """Time since the server last had a working leader, or 0 if it has one now."""
     index: int | None
     """Index of the last log entry that the server has applied."""
     lag: int | None
@@ -98,10 +99,10 @@ class KeyStatus:
     sealed_by: tuple[str, ...]
     """Names of the servers that encrypt with the key."""
     clients: tuple[str, ...]
-    """Clients that most recently connected with this key, or with a credential created from it.
+    """Clients that last connected with this key, or with a credential created from it.
 
-    A client with a credential is listed by name, and a client with the key is listed by host. For
-    inactive clients and former servers, the entry also says when they were last seen.
+    Clients are identified by their credential's name, or else by their host. Inactive clients and
+    former servers are shown with the time when they were last seen.
     """
     having: frozenset[int] = frozenset()
     """Ids of the servers that accept the key."""
@@ -156,7 +157,7 @@ class ClusterStatus:
     low_disk: tuple[str, ...] = ()
     """One message for each server whose disk is nearly full."""
     forks: tuple[str, ...] = ()
-    """One message for each server that sees peers with its cluster id but a different history."""
+    """One message for each server that has detected a diverged copy of its cluster."""
 
 
 def cluster_status(
@@ -237,11 +238,10 @@ def keys_in_use(replies: Sequence[StatusReply]) -> tuple[KeyStatus, ...]:
 
 
 def _key_users(replies: Sequence[StatusReply]) -> list[tuple[bytes, KeyUser]]:
-    """Return a (fingerprint, user) pair for each key that a client has used recently.
+    """Return (fingerprint, user) pairs that show which clients use which keys.
 
-    If a client has not been active recently, return the last key that it used. Servers may have
-    seen a client at different times, and several clients may share a name or a host. A server is
-    included only if it no longer appears in any server list.
+    An active client is listed with every key that it used recently. An inactive client is listed
+    with its last key. Former servers are listed as users too.
     """
     listed = {info.node for reply in replies for info in reply.servers}
     listed |= {reply.node for reply in replies}
@@ -320,10 +320,9 @@ def size_text(size: int) -> str:
 
 
 def other_limits(newest: StatusReply, replies: Sequence[StatusReply]) -> tuple[str, ...]:
-    """Return a message for each server whose limits differ from those of `newest`, showing both
-    values.
+    """Return a message for each server whose limits differ from the limits in `newest`.
 
-    Servers of older releases report neither their clock nor their limits, and are skipped.
+    Older servers do not report their limits, so they are skipped.
     """
     if not newest.clock_us:
         return ()

@@ -197,9 +197,7 @@ class CommandStream:
 
     @property
     def progress(self) -> tuple[int, int, int]:
-        """The tuple (session id, nonce, number). All commands up to that number have a final
-        outcome.
-        """
+        """The tuple (session id, nonce, number). All commands up to that number are finished."""
         return self.session, self._nonce, 0 if self._draining else self._lowest - 1
 
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
@@ -389,7 +387,7 @@ class CommandStream:
         self._quiet_since = now
 
     def timeout_at(self) -> int | None:
-        """Return the time at which a live server that sends no replies counts as silent."""
+        """Return the time at which the commands in flight time out, or None if there are none."""
         if not self.in_flight:
             return None
         doublings = min(self._timeouts, TIMEOUT_DOUBLINGS_MAX)
@@ -442,8 +440,8 @@ class CommandStream:
     # --- Session expiry -----------------------------------------------------------------------
 
     def _drain(self) -> None:
-        """Remove commands from the expired session unless they are in flight. The removed commands
-        would never get a reply.
+        """Remove the unsent commands from an expired session, because they would never get a
+        reply.
         """
         for number in range(self._cursor, self._next):
             if (command := self._window.get(number)) is not None:
@@ -495,11 +493,11 @@ class OutcomeCall:
 
 
 class UnclaimedOutcomes:
-    """Stores the outcomes of commands whose callers have stopped waiting.
+    """A cache of command outcomes that arrived after the caller stopped waiting.
 
-    The cluster drops a result once the client has received it, so the client must keep the outcome
-    for a later `resolve`. The cache is bounded, and the oldest outcomes are evicted first. This
-    class also tracks the calls that are waiting for such an outcome.
+    The cluster does not keep an outcome after delivering it, so `resolve` needs this cache. When
+    the cache is full, the oldest outcome is evicted. This class also tracks the calls that are
+    waiting for such an outcome.
     """
 
     def __init__(self, calls: OpenCalls, limits: Limits) -> None:

@@ -79,9 +79,8 @@ class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
     """Fingerprint of the cluster key that the credential was created with."""
     ticket_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
-    """Fingerprint that datagrams carry instead of `key_print`.
-
-    All credentials created from the same cluster key have the same fingerprint.
+    """Fingerprint that is sent in datagrams. It differs from `key_print`, but also depends only on
+    the cluster key.
     """
     ticket: Annotated[bytes, Meta(min_length=1, max_length=255)]
     """The claims, encrypted so that only servers can read them."""
@@ -113,9 +112,7 @@ class RevokedName(NamedTuple):
 
 
 SEEN = b"seen"
-"""Reply to a revocation request which indicates that a client has recently used the revoked
-name.
-"""
+"""Reply to a revocation request. It means that a client has recently used the revoked name."""
 
 
 def encode_revoked(revoked: Iterable[tuple[str, int, str]]) -> bytes:
@@ -126,7 +123,7 @@ def encode_revoked(revoked: Iterable[tuple[str, int, str]]) -> bytes:
 
 
 def revoked_names(data: bytes) -> tuple[RevokedName, ...]:
-    """Decode the output of `encode_revoked`, most recent first."""
+    """Decode a list of revocations, and sort it with the most recent first."""
     rows = msgspec.msgpack.decode(data, type=list[tuple[str, int, str]])
     rows.sort(key=lambda row: row[1], reverse=True)
     return tuple(

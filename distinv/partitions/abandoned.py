@@ -37,8 +37,8 @@ class AbandonedOrders:
         self._newest: dict[int, int] = {}
         """Highest reservation id that a scan has found, by partition."""
         self._skip: dict[int, int] = {}
-        """Maps each partition to the reservation id after which scans start. No order has an open
-        reservation up to that id.
+        """Reservation id at which the next scan starts, by partition. The scan reads only higher
+        ids.
         """
 
     async def run(self) -> None:
@@ -48,7 +48,9 @@ class AbandonedOrders:
             await self.scan()
 
     async def scan(self) -> None:
-        """Scan all partitions, and finish the attempts that were also open at the previous scan."""
+        """Scan all partitions, and finish any order attempt that has been open since the previous
+        scan.
+        """
         found, errors = await try_each(self._new_requests().numbers, self._open_attempts)
         attempts = {attempt for each in found.values() for attempt in each}
         for attempt in sorted(attempts & self._seen, key=lambda each: each.reference):
@@ -57,11 +59,7 @@ class AbandonedOrders:
         self._reported &= attempts
 
     async def _open_attempts(self, number: int) -> list[Attempt]:
-        """Return a partition's open attempts.
-
-        Reservations that are already known to belong to the application, and not to an order, are
-        skipped.
-        """
+        """Return the open order attempts in a partition. Ordinary reservations are ignored."""
         requests = self._new_requests()
         await self._layout.check(requests, [number])
         rows = await open_reservations(requests, number, self._skip.get(number))

@@ -46,9 +46,10 @@ async def page_by_time(
         return prepared.read(await query_partition(requests, number, replace(limited, limit=limit)))
 
     async def read_first(number: int) -> Page[T]:
-        """Return the rows from one partition's page that belong in the merged page.
+        """Return the rows that one partition contributes to the merged page.
 
-        If only part of the page is used, that part is queried again to get the right `next` cursor.
+        If only some of its rows are needed, query the partition again to get the matching `next`
+        cursor.
         """
         if taken[number] == len(pages[number]):
             return pages[number]
@@ -75,8 +76,7 @@ async def page_by_time(
 def _taken(pages: Mapping[int, Page[Any]], limit: int, newest_first: bool) -> Counter[int]:
     """Return the number of rows to take from each partition's page.
 
-    The merge stops when it has used up a page and that partition has more rows, because the next of
-    those rows is unknown.
+    The merge stops as soon as any partition would need its next page.
     """
     taken: Counter[int] = Counter()
     times = [[(_time_of(row), number) for row in page] for number, page in pages.items()]

@@ -219,20 +219,18 @@ class PartitionedBackend(Backend):
         self.claims = clients[0].claims
         names = "\0".join(["", *(each.cluster_name for each in clients)])
         self.attempts = Attempts(names, clients[0].cluster_id)
-        """Tracks the attempts of each command as a whole. Each partition's client tracks the
-        individual steps.
-
-        The attempts are stored under a cluster name that no real cluster can have.
+        """Tracks the attempts of whole commands. The clients of the partitions track the individual
+        steps.
         """
         self.group: TaskGroup | None = None
         """Task group for watch queries and for the scan for abandoned orders."""
         self._abandoned: AbandonedOrders | None = None
-        """Scanner for abandoned orders. The first multi-partition order starts it, so that a
-        read-only client never writes.
+        """Scanner for abandoned orders. It starts only when this client sends a multi-partition
+        order, because a read-only client must not write.
         """
         self._waiting: dict[anyio.Event, set[int]] = {}
-        """Maps each command that is waiting for the layout check to the partitions that the command
-        uses.
+        """The commands that are waiting for the layout check. Each value is the set of partitions
+        that the command uses.
         """
 
     async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
@@ -304,10 +302,10 @@ class PartitionedBackend(Backend):
     async def _check_before(
         self, operations: Sequence[Operation], parts: routing.Parts, timeout: float | None
     ) -> float:
-        """Check the partition layout, and return the number of seconds left before the command
-        times out.
+        """Check the partition layout before a command is sent. Return the remaining timeout in
+        seconds.
 
-        This method preserves the order of commands that use the same partition.
+        Commands for the same partition pass this check in the order in which they were called.
         """
         requests = self.requests(timeout)
         create = any(
@@ -397,9 +395,10 @@ class PartitionedBackend(Backend):
     async def _reads(
         self, numbers: Collection[int], options: ReadOptions
     ) -> AsyncIterator[Requests]:
-        """Check the layout before a read, and again afterward in case a client switched clusters.
+        """Check the partition layout before and after a read.
 
-        A client can switch during a read if the servers are too old to prove their history.
+        The second check is needed with older servers, where a client can switch to another cluster
+        during the read.
         """
         if options.get("min_seq") is not None:
             raise InvalidRequest(

@@ -57,9 +57,10 @@ class Layout:
         self._names = names
         self._attributes = {"clusters": sha256(json.dumps(names).encode()).hexdigest()[:16]}
         self._checked: dict[int, int] = {}
-        """Maps each partition number to the id of the cluster that was verified.
+        """The id of each partition's verified cluster, by partition number.
 
-        The id is needed because a partition's client may later switch to another cluster.
+        If a client switches to another cluster, the id no longer matches, and the partition is
+        verified again.
         """
         self._accepted: dict[int, Item] = {}
         """The verified layout records, which all later records must match."""
@@ -70,10 +71,9 @@ class Layout:
     async def check(
         self, requests: Requests, numbers: Iterable[int], *, create: bool = False
     ) -> None:
-        """Verify the given partitions, raising ConfigError on a mismatch.
+        """Verify the given partitions. Raises ConfigError on a mismatch.
 
-        If the inventory is new, its layout is recorded only if `create` is true. Skipping this is
-        safe, because a new inventory has no stock that could end up in the wrong partition.
+        If `create` is true and the inventory is new, also write its layout records.
         """
         found = await gather(self.unchecked(numbers), partial(self._read, requests))
         if any(each is None or (create and _is_pending(each)) for each in found.values()):
@@ -111,9 +111,9 @@ class Layout:
         return item
 
     async def _read_all(self, requests: Requests) -> dict[int, Item | None]:
-        """Return all layout records.
+        """Return the layout record of every partition.
 
-        Raises ConfigError if an existing inventory has an empty partition.
+        Raises ConfigError if the inventory is already in use but one of its partitions is empty.
         """
         found = await gather(requests.numbers, partial(self._read, requests))
         if all(found.values()):
@@ -163,10 +163,10 @@ class Layout:
         return await requests.call(number, call)
 
     async def _find_witness(self, requests: Requests, only: Mapping[int, Item]) -> None:
-        """Compare the first layout record with the records of the other partitions.
+        """Check that another partition belongs to the same inventory as the given partition.
 
-        Raises ConfigError if at least one other partition responds, and every partition that
-        responds belongs to a different inventory.
+        Raises ConfigError if all the responses name a different inventory. The check passes if no
+        partition responds.
         """
         ((own, record),) = only.items()
         mismatched: dict[int, Item] = {}
@@ -205,9 +205,7 @@ class Layout:
 
 
 async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bool:
-    """Return whether this partition shows that the inventory is in use. If so, every partition must
-    have a layout record.
-    """
+    """Return whether a partition belongs to an inventory that has already been set up."""
     if record is None:
         return False
     if record.unit != _NO_ID and not _is_pending(record):

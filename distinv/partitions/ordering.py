@@ -43,13 +43,14 @@ from distinv.partitions.results import combine_errors, key_reused
 from distinv.partitions.routing import split
 
 TTL_US = 30_000_000
-"""Time within which an order attempt must be sold before it expires (three times the default
-timeout).
+"""Time after which an unfinished order attempt expires. It is three times the default timeout.
 
-Retries must use the same value.
+A retry must use the same value as the original call.
 """
 CLEAN_UP_S = 2.0
-"""Time allowed for ending an attempt after an error or cancellation. It outlasts an election."""
+"""Time allowed for cleaning up after a failed or cancelled order. It is long enough to wait for a
+leader election.
+"""
 ATTEMPTS = 3
 """Maximum number of attempts to sell an order in one call. An attempt is aborted if its reservation
 expires or if `finish_orders` runs in the meantime.
@@ -142,7 +143,9 @@ class Order:
         return self._attempt(primary)
 
     async def _run(self, attempt: Attempt) -> Accepted | None:
-        """Run an attempt. Return None if it was aborted and a new attempt may succeed."""
+        """Try once to sell the order. Return None if the attempt was aborted and should be
+        retried.
+        """
         requests, (first, *others) = self._requests, self._numbers
         try:
             with _before_decision():
@@ -168,7 +171,9 @@ class Order:
             return await self._complete_late(attempt, replayed=decision.replayed)
 
     async def _complete_late(self, attempt: Attempt, *, replayed: bool) -> Accepted:
-        """Try once more to complete a sale, because the first try may only have timed out."""
+        """Retry the remaining steps of a sale once, in case they failed only because of a
+        timeout.
+        """
         with self._after_sale(attempt):
             sold = await finishing.finish(self._requests.within(CLEAN_UP_S), attempt)
             if sold is None:
@@ -258,8 +263,10 @@ class Order:
 
 @contextmanager
 def _before_decision() -> Iterator[None]:
-    """Convert OutcomeUnknown to TimedOut. This is safe because nothing is sold until the primary
-    reservation is fulfilled.
+    """Convert OutcomeUnknown to TimedOut.
+
+    Use this only before the step that decides the sale. Until then, the order is certainly not
+    sold.
     """
     try:
         yield

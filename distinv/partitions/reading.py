@@ -81,7 +81,7 @@ async def query_partition(requests: Requests, number: int, query: q.Query) -> An
 
 
 async def answer(requests: Requests, query: q.Query, parts: Parts) -> Any:
-    """Return the result of `query`, given the `parts` that `split_query` produced for it."""
+    """Run a query on the partitions and return its result. `parts` comes from `split_query`."""
     if query.routing is QueryRouting.MERGED:
         return await _MERGE[type(query)](requests, query, parts)
     (only,) = await _query_each(requests, parts)
@@ -126,10 +126,9 @@ async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts)
 
 
 def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[Any, Any]:
-    """Return the merged rows and the next cursor.
+    """Merge one page from each partition. Return the rows and the next cursor.
 
-    The result stops at the page that ends earliest, because that page's partition may have more
-    rows.
+    Rows are included only up to the lowest `next` cursor, because later rows could have gaps.
     """
     key = attrgetter(*order)
     end = min((page.next for page in pages if page.next is not None), default=None)

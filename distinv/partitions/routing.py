@@ -28,14 +28,15 @@ RESERVED = "distinv:"
 LAYOUT_SKU = f"{RESERVED}partition"
 """SKU of the item that holds a partition's layout record. See `layout`."""
 NO_STOCKTAKES = (
-    "a stocktake covers a single partition; use .partition(sku) or .partitions (--cluster NAME-1)"
+    "a stocktake covers a single partition; select one with .partition(sku) or .partitions, or "
+    "pass --cluster NAME-1 on the command line"
 )
 
 _IDS = 10**12
-"""Multiplier for global reservation ids: reservation 7 of partition 2 has the id 2000000000007.
+"""Multiplier for global reservation ids. For example, reservation 7 of partition 2 has the id
+2000000000007.
 
-No partition has that many reservations, so an id passed to the wrong kind of client is reported as
-unknown and never matches an unrelated reservation.
+Local ids never get this large, so a global id cannot be mistaken for a local id.
 """
 
 Parts: TypeAlias = dict[int, dict[int, c.Operation]]
@@ -83,7 +84,7 @@ def split(operations: Sequence[c.Operation], count: int) -> Parts:
 
 
 def partitions_of(target: d.Target, count: int) -> Sequence[int]:
-    """Return the partitions that hold `target`, an object that an operation refers to.
+    """Return the partitions that store the target of an operation.
 
     Raises InvalidRequest if the target is a stocktake or a seq.
     """

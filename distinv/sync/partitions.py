@@ -66,7 +66,9 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient]):
 
     @property
     def partitions(self) -> tuple[InventoryClient, ...]:
-        """The client of each cluster, valid in this process until this client is closed."""
+        """The client of each partition. Do not use these clients after a fork, or after this client
+        is closed.
+        """
         connection = self._backend.connection()
         return tuple(borrow(each, connection.portal) for each in connection.client.partitions)
 
