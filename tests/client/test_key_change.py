@@ -140,7 +140,7 @@ def overtaken(before: ClusterStatus, after: ClusterStatus) -> KeyChange:
 async def test_concurrent_key_addition_is_reported() -> None:
     mine, old = bytes(32), key(OLD, sealed=ALL)
     before, after = cluster(old), cluster(old, key(key_print(mine)), key(THIRD))
-    with pytest.raises(InvalidRequest, match=f"the key {THIRD} was added at the same time"):
+    with pytest.raises(InvalidRequest, match=f"someone else added the key {THIRD} while"):
         await overtaken(before, after).add(mine, confirmed=False)
     assert await overtaken(before, after).add(mine, confirmed=True) == ()
     assert await overtaken(after, after).add(mine, confirmed=False) == ()
@@ -149,7 +149,7 @@ async def test_concurrent_key_addition_is_reported() -> None:
 @pytest.mark.anyio
 async def test_undone_key_step_is_reported_as_concurrent_change() -> None:
     before, after = cluster(key(OLD, sealed=ALL), key(NEW)), cluster(key(NEW), key(THIRD, ALL, ALL))
-    with pytest.raises(InvalidRequest, match="a concurrent key change has undone this step"):
+    with pytest.raises(InvalidRequest, match="at the same time and undid your change"):
         await overtaken(before, after).use(NEW)
 
 
