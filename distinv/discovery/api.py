@@ -67,7 +67,7 @@ class DiscoveryContext:
     loopback_only: bool
     """Whether to announce on this machine only, because there is no cluster key."""
     server: bool
-    """False for a client, which gets direct replies and need not listen on the shared port."""
+    """Whether this process is a server. Only servers need to listen for announcements."""
     argument: str = ""
     """The text after the colon in `--discovery NAME:ARGUMENT`."""
     cluster_name: str = ""

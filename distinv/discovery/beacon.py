@@ -40,7 +40,7 @@ _ANY = "0.0.0.0"
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
 _PREFIX_MAX = 30
-"""A network with a longer prefix has no broadcast address."""
+"""Longest network prefix that leaves room for a broadcast address."""
 
 
 class BeaconDiscovery:

@@ -84,7 +84,7 @@ class GuardedDiscovery:
 
 
 _CONSEQUENCES = {
-    "targets": "using its last known targets",
+    "targets": "using the last known addresses",
     "listen": "retrying shortly",
     "refresh": "retrying shortly",
     "aclose": "some resources may still be open",

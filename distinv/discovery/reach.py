@@ -1,7 +1,7 @@
-"""Detect and log when this process cannot reach other machines.
+"""Log a warning when this process cannot reach other machines.
 
-A socket stays bound to an address that the machine has lost, for example after a DHCP change. It
-then silently sends and receives nothing, until the address comes back.
+The machine can lose the address that a socket is bound to, for example after a DHCP change. The
+socket reports no error, but it carries no traffic until the address comes back.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def reachability_problem(host: str) -> str:
 
 
 def _can_bind(host: str) -> bool:
-    """Return whether `host` can be bound. This also covers local addresses without an interface."""
+    """Return whether a socket can bind to `host`. The address need not belong to an interface."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.bind((host, 0))

@@ -57,10 +57,9 @@ class StaticDiscovery:
         await anyio.lowlevel.checkpoint()
 
     async def refresh(self) -> None:
-        """Resolve the server names again, and log a warning if other machines are unreachable.
+        """Refresh the servers' addresses from DNS, unless they were looked up very recently.
 
-        The names are not resolved if the last lookup was very recent, for example just after
-        startup.
+        Also log a warning if other machines are unreachable.
         """
         if self._reach is not None:
             self._reach.poll()
@@ -93,7 +92,7 @@ class StaticDiscovery:
             self._found[server] = result
             if server in self._missing:
                 del self._missing[server]
-                LOGGER.info("%sthe name %r has an address now", self._label, server[0])
+                LOGGER.info("%sthe host name %r now resolves to an address", self._label, server[0])
 
     async def aclose(self) -> None:
         await anyio.lowlevel.checkpoint()

@@ -38,8 +38,8 @@ class ValueTooLarge(LogUnavailable):
     """Raised by `append` or `put` if the value exceeds a size limit of the service.
 
     Raise it only if the call definitely had no effect. The server then writes smaller batches and
-    chunks. A single command that is too large fails and its caller sees the message, so the message
-    should name the limit and the setting that controls it.
+    chunks. The error message should name the limit and the setting that controls it, because users
+    see this message when a single command is too large.
     """
 
     def __init__(self, message: str, bytes_max: int) -> None:

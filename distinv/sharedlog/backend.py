@@ -1,8 +1,7 @@
-"""Variants of the server's components for use with a shared log. `Relay` has its own module.
+"""Versions of the server's components for a shared log. `Relay` has its own module.
 
-Several servers append to the log at once. A server may therefore not have applied a command that
-another server has already acknowledged. So where a leader would simply read its own store, these
-components first catch up with the log (a read barrier).
+On a shared log, a server's store may lack commands that other servers have already acknowledged.
+These components therefore catch up with the log before they read the store (a read barrier).
 """
 
 from __future__ import annotations
@@ -41,10 +40,10 @@ class _RelayClientHandler(ClientHandler):
     ) -> None:
         super().__init__(machine, partial(_check_size, check_command), limits, jobs, permissions)
         self._denied: dict[NodeId, tuple[int, int]] = {}
-        """Maps each client to its last denied command, as (session, command number).
+        """Maps each client to the (session, command number) of its last denied command.
 
-        The entry is added once this server has caught up with the log, so that a retry of the
-        command gets a final decision.
+        The first denial may rest on outdated state, so the client is told to retry. If the retry is
+        denied too, the denial is final.
         """
 
     def drop_idle_clients(self, before: int) -> None:
@@ -98,14 +97,11 @@ class _RelayControl(Control):
 
 class _RelayPeers(Peers):
     def _beacon_mark(self) -> bytes:
-        """Return this server's position in its history, for inclusion in a beacon.
-
-        Other servers compare it with their own history to detect that the log was copied.
-        """
+        """Return the history mark to send in beacons, so that peers can detect a copied log."""
         return self.announcer.histories.mark()
 
     def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
-        """Ignore beacons, because the log itself lists the servers and holds the shared limits."""
+        """Ignore the beacon. Servers learn about each other from the shared log instead."""
 
     def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:
         """Ignore the message, because a cluster on a shared log never dissolves."""

@@ -36,7 +36,7 @@ class SaveSnapshot(LogRequest, frozen=True):
     after: SnapshotHead | None
     """The latest snapshot that this server knows of.
 
-    If the log already has a newer snapshot from another server, no snapshot is saved.
+    The worker skips the upload if another server has already saved a newer snapshot.
     """
 
 
@@ -61,9 +61,7 @@ class RecordsRead(LogEvent, frozen=True):
 
 
 class TailRead(LogEvent, frozen=True):
-    """The last records of the log. The server cannot apply them, because it lacks earlier
-    records.
-    """
+    """The last records of the log, read while the server waits for a snapshot."""
 
     records: Sequence[LogRecord]
 
@@ -99,4 +97,4 @@ class SnapshotDiffers(LogEvent, frozen=True):
 
 
 class SignOff(LogEvent, frozen=True):
-    """The server is about to stop, so it must accept no more requests and notify its peers."""
+    """Tells the relay to stop accepting requests and to announce that its server is stopping."""

@@ -33,9 +33,9 @@ class Hosts(Generic[Host]):
         self._addresses: dict[Host, Hosts[str]] = {}
 
     def try_last(self, host: Host, address: str = "") -> None:
-        """Move a host to the end of the list, so that the other hosts are tried first.
+        """Move a failing host to the end of the list, so that the other hosts are tried first.
 
-        The host may still accept connections while it is cut off from the rest of the service.
+        Otherwise a host that accepts connections but cannot serve requests would be chosen again.
         """
         self._hosts.sort(key=lambda each: each == host)
         if host in self._addresses:

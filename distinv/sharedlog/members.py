@@ -15,10 +15,9 @@ class Member(NamedTuple):
     """Index that the server had read up to when it wrote its latest record."""
     seen_us: int
     clock_offset_us: int
-    """Offset of the peer's clock (its `latest_us`) from our monotonic clock.
+    """The peer's clock (its `latest_us`) minus our monotonic clock.
 
-    The value is slightly too low, because the peer's record was already some time old when we read
-    it.
+    The value is slightly too low, because the peer's record takes time to reach us.
     """
 
 
@@ -54,7 +53,7 @@ class Members:
     def known(self, time_us: int) -> list[Member]:
         """Return the peers that are alive or were alive recently.
 
-        A silent peer is left out if a running server now has the same addresses.
+        Omit peers whose addresses have been taken over by another server.
         """
         taken = [self.own_addresses, *[each.addresses for each in self.alive(time_us)]]
         return [

@@ -46,11 +46,11 @@ logger = logging.getLogger("distinv.sharedlog")
 
 _POLL_S = 0.5
 _MESSAGE_BYTES = VALUE_BYTES_MAX + HEADER_BYTES
-_RAISE_LIMIT = "commands above this size are rejected; raise the limit to 1MB or more"
+_RAISE_LIMIT = "larger commands are rejected; raise the limit to 1MB or more"
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _WRITER_SUBJECTS = "the subjects listed in docs/shared-log.md"
 _READER_SUBJECTS = (
-    "a reader to publish to $JS.API.STREAM.INFO.*, $JS.API.STREAM.MSG.GET.* and "
+    "this user to publish to $JS.API.STREAM.INFO.*, $JS.API.STREAM.MSG.GET.* and "
     "$JS.API.STREAM.NAMES, and to subscribe to _INBOX.>"
 )
 
@@ -369,8 +369,9 @@ class NatsLog:
         return connection
 
     def _problem(self, text: str) -> Exception:
-        """Return the exception for a configuration problem.
+        """Return the exception to raise for a configuration problem.
 
-        If the settings have worked before, return LogUnavailable so that the server keeps running.
+        This is normally ConfigError, which stops the server. If the settings have worked before, it
+        is LogUnavailable, and the server retries.
         """
         return LogUnavailable(text) if self._has_worked else ConfigError(text)

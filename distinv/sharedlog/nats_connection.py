@@ -20,9 +20,9 @@ from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.nats_settings import read_credentials, split_host
 
 RESPONSE_TIMEOUT_S = 2.0
-"""Timeout for a request.
+"""Time to wait for the reply to a request.
 
-A request that does not reach a leader gets no reply, so a failover can be delayed by this long.
+A longer timeout would slow down recovery when NATS changes its leader.
 """
 NO_RESPONDERS = 503
 HEADER_BYTES = 100
@@ -51,7 +51,7 @@ class PayloadRejected(LogUnavailable):
 
 
 class WrongGreeting(LogUnavailable):
-    """Login failed, possibly because the TLS handshake and the greeting were in the wrong order."""
+    """Login failed, possibly because the client and server disagree on when to start TLS."""
 
 
 class _Client(Client):
@@ -110,7 +110,7 @@ class Connection:
         self._last_large = ""
         """Reply subject of the most recent large request.
 
-        If NATS reports that max_payload was exceeded, this request is known to have been discarded.
+        Used to identify the request that failed when NATS reports an oversized message.
         """
         self._waiting: dict[str, asyncio.Future[Msg | None]] = {}
         self._reason = "the connection was lost"

@@ -44,7 +44,7 @@ class NatsReader:
         self._check_at = 0.0
         self._received = 0
         self._behind = 0
-        """Number of consecutive heartbeats which showed that this reader is behind the stream."""
+        """Number of consecutive heartbeats at which this reader was lagging behind the stream."""
         self._queue: deque[Msg] = deque()
         self._changed = asyncio.Event()
 

@@ -37,7 +37,7 @@ _IDLE_S = 1.0
 """Time without a notification after which a reader polls the tables."""
 _IDLE_CONNECTIONS_MAX = 2
 _INLINE_BYTES_MAX = 5_900
-"""Maximum size of a record that is sent inside its notification.
+"""Records up to this size are included in the notification that announces them.
 
 PostgreSQL limits a notification to 8,000 bytes. See `_Appended`.
 """
@@ -130,11 +130,10 @@ async def open_postgresql(context: LogContext) -> SharedLog:
 
 
 class _Appended(NamedTuple):
-    """An append by this server that PostgreSQL has acknowledged.
+    """A record that this server has appended successfully.
 
-    When the local reader receives the notification for exactly this append, it delivers the record
-    without a query. Readers that run an earlier release take the record from the notification
-    itself.
+    It is kept so that this server's reader need not fetch the record from the database. Older
+    releases read the record from the notification instead.
     """
 
     record: LogRecord
@@ -151,7 +150,7 @@ class PostgresqlLog:
         self._has_connected = False
         self._closed = False
         self._appended: _Appended | None = None
-        """The most recent append since `follow` started."""
+        """The last record that this server appended during the current `follow` call."""
 
     async def append(self, payload: bytes) -> int:
         async with self._connection() as connection:
@@ -328,9 +327,7 @@ class _Reader:
         return []
 
     async def _wait_for_announcement(self) -> None:
-        """Wait for a notification about a new record. Also return if the notification queue is
-        full.
-        """
+        """Wait until a new record is announced or the notification queue is full."""
         notifications = self._connection.notifications
         with anyio.move_on_after(_IDLE_S):
             while len(notifications) != notifications.maxlen:

@@ -26,12 +26,9 @@ from distinv.sharedlog.hosts import Hosts
 RESPONSE_TIMEOUT_S = 3.0
 """Timeout for a statement, after which the connection is abandoned."""
 _GREETING_S = 2.0
-"""Timeout for the first statement on a connection.
-
-The statement counts toward `hosts.CONNECT_S`, so this value must be smaller.
-"""
+"""Timeout for the first statement on a connection. Must be less than `hosts.CONNECT_S`."""
 _POOLER_S = 1.0
-"""Time after which a notification is assumed to have been dropped by a pooler."""
+"""Time to wait for the test notification when checking for a connection pooler."""
 _NOTIFICATIONS_MAX = 256
 """Maximum number of queued notifications, each under 8 kB. The oldest are dropped first."""
 

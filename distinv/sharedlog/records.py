@@ -49,10 +49,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def voters(self) -> VoterSet:
-        """The voter set, which is always empty.
-
-        The empty set shows that a journal or store belongs to a shared log.
-        """
+        """An empty voter set, which marks a journal or store as belonging to a shared log."""
         return VoterSet(self.cluster_name, self.cluster_id, ())
 
     def first_entry(self) -> Entry:
@@ -71,10 +68,7 @@ class Sender(msgspec.Struct, frozen=True, array_like=True):
     newest_protocol: Number
     limits: tuple[Limit, ...]
     advertised: bool = False
-    """Whether the operator set the address.
-
-    If so, clients use it instead of the observed address.
-    """
+    """Whether the operator configured the address that clients should use for this server."""
 
 
 class Envelope(msgspec.Struct, frozen=True, array_like=True):
@@ -97,14 +91,13 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True):
     The service's timestamp is clamped to `earliest_us`..`latest_us`.
     """
     term: Number
-    """Term in which the commands were admitted. They have no effect in a later term."""
+    """Term in which the server accepted the commands. They are ignored if that term has ended."""
     batch: bytes = b""
     ends_term: bool = False
     """Whether this record ends the current term.
 
-    A batch ends the term if it revokes credentials, drops a key or changes the cluster settings,
-    because these change which commands are allowed. A record without a batch ends the term to
-    cancel the sender's previous record.
+    A term ends when credentials are revoked, a key is dropped or the cluster settings change. A
+    sender can also end the term with an empty record, to cancel its previous record.
     """
     stops: bool = False
     """Whether this is the sender's last record before it stops."""
@@ -175,11 +168,10 @@ def is_source(record: LogRecord, position: Position) -> bool:
 
 
 def _fingerprint(record: LogRecord) -> int:
-    """Return a fingerprint of the record.
+    """Return a number that identifies the record: its index, followed by a checksum.
 
-    The fingerprint is stored in the ballot of the record's entry, in place of a node id. Journals,
-    stores and snapshots all keep the ballot, so they keep the fingerprint too. The high bits are
-    the record's index, because ballots must increase along the log.
+    The number replaces the node id in the entry's ballot, so it is saved in journals, stores and
+    snapshots. The index comes first so that ballots increase along the log.
     """
     checksum = crc32(record.payload, crc32(b"%d" % record.time_us))
     return record.number << _CHECKSUM_BITS | checksum % (1 << _CHECKSUM_BITS)

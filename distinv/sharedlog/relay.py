@@ -64,10 +64,7 @@ _BACKLOG_ENTRIES = 256
 _RECORD_BYTES = 200
 """Approximate storage used by a record in the service, excluding its batch."""
 _SMALL_BATCH_BYTES = 1_000
-"""Size up to which a batch is considered small.
-
-If a small batch fails repeatedly, the relay does not assume that its size is the cause.
-"""
+"""Batches up to this size are never suspected of being too large when an append fails."""
 _RECOVERY_ADVICE = (
     "This server has stopped, and its data directory holds every command that it acknowledged. "
     "Check that the URL points to the right log. If it does, create a new log from the most "
@@ -153,7 +150,7 @@ class Relay(Sequencer):
         self._following = False
         self._connected = False
         self._working_since: int | None = None
-        """Time since which the log has worked without delays, or None if it is not working."""
+        """Time when the log last started to work normally, or None while it is failing or slow."""
         self._serve_from = 0
         """The relay starts serving only after it has applied the entry with this index."""
         self._stopping = False
@@ -192,7 +189,7 @@ class Relay(Sequencer):
     def check(self) -> None:
         assert self.applied <= self.durability.durable_index <= self.commit == self.log.last_index
         assert self.serving or not (self._queue or self._reads), (
-            "the relay is not serving, so it must have no queued requests"
+            "a relay must not queue requests while it is not serving"
         )
 
     # --- interface for the rest of the server -----------------------------------------------------
@@ -211,8 +208,8 @@ class Relay(Sequencer):
     def may_change_settings(self) -> bool:
         """Whether this relay may change the cluster settings.
 
-        The relay must have run long enough to see all its peers, and every peer must have the same
-        limits as the relay.
+        The relay must have had time to discover all other servers, and their limits must match its
+        own.
         """
         since, others = self._working_since, self.members.alive(self.time_us)
         if since is None or self.now - since < self.members.silence_us:
@@ -242,7 +239,7 @@ class Relay(Sequencer):
         return self.serving
 
     def hears_quorum(self) -> bool:
-        """Return whether the log service, which takes the place of a quorum, is usable."""
+        """Return whether the log service is usable. A shared log has no quorum to check."""
         return not self.problem
 
     def name_of(self, node: NodeId) -> str:
@@ -257,7 +254,8 @@ class Relay(Sequencer):
     def last_record(self) -> int:
         """Index of the last record read from the shared log.
 
-        Record indexes differ from entry indexes: record 1 becomes the entry after the voter set.
+        Records and log entries are numbered differently. Record 1 corresponds to the first entry
+        after the voter set.
         """
         return self.commit and self.commit - self.log.voter_indexes[-1]
 
@@ -267,7 +265,7 @@ class Relay(Sequencer):
 
     @property
     def term(self) -> int:
-        """The current term. After a restore, the term is higher than any term in the old log."""
+        """The current term. Restoring a cluster starts a new term."""
         return self.log.last.ballot.term + (self.last_record == 0)
 
     # --- serving ----------------------------------------------------------------------------------
@@ -277,7 +275,10 @@ class Relay(Sequencer):
             return
         if self.applied >= self._serve_from and not (self._pending and self._pending.batch):
             self.serving, self.leader = True, self.self_id
-            self.log_message(f"serving from entry {self.applied} of {self.settings.label}")
+            self.log_message(
+                f"ready to serve requests from {self.settings.label}; last applied entry is "
+                f"{self.applied}"
+            )
             self.emit(events.DropSubmissions())
             self.emit(events.LeaderChanged(self.self_id, _BALLOT, True))
 
@@ -342,9 +343,10 @@ class Relay(Sequencer):
             self.emit(events.ReadFailed((event.request_id,), "no_leader"))
 
     def _on_tick(self, event: events.Tick) -> None:
-        """Append a record, so that a due timer can fire.
+        """Append a record to advance the log's time, so that an expired timer can fire.
 
-        These appends are rate-limited, because the log service's clock may be far behind ours.
+        If the log service's clock is far behind ours, the timer will not fire yet. These appends
+        are therefore rate-limited.
         """
         if self.time_us >= event.due_us or self._ticks.allows(event.due_us, self.now):
             self._announce_at = self.now
@@ -424,15 +426,15 @@ class Relay(Sequencer):
 
     def _on_appended(self, event: log_events.Appended) -> None:
         read, self._appending = self._appending, None
-        assert read is not None, "no append was in progress"
+        assert read is not None, "an append finished, but none had been started"
         if self._lost:
             assert self._pending is not None
             if self._pending.send_at:  # The alarm record has been appended.
                 raise self._lost_error()
         elif event.number <= read:
             self._on_lost(
-                f"this server had read up to record {read}, but the log later ended at record "
-                f"{event.number - 1}"
+                f"the log ends at record {event.number - 1}, but this server has already read "
+                f"record {read}"
             )
 
     def _on_append_failed(self, event: log_events.AppendFailed) -> None:
@@ -469,7 +471,7 @@ class Relay(Sequencer):
         self._announce_at, reason = self.now, "no_leader"
         if len(pending.commands) == 1:
             reason = (
-                "invalid_request: The command is too large for the shared log: its batch has "
+                "invalid_request: The command is too large for the shared log: it needs "
                 f"{len(pending.batch)} bytes, but {event.problem}. Split the command or raise "
                 "that limit."
             )
@@ -483,10 +485,9 @@ class Relay(Sequencer):
         self._maybe_serve()
 
     def _fence(self, pending: _Pending) -> None:
-        """Cancel a batch that may still reach the log, by ending the current term.
+        """End the current term, so that the pending batch has no effect if it reaches the log late.
 
-        The clients that sent the batch's commands are notified when the relay resumes serving (rule
-        3).
+        The affected clients are notified when the relay resumes serving (rule 3).
         """
         self._working_since = None
         self._stop_serving()
@@ -580,7 +581,8 @@ class Relay(Sequencer):
             self._on_alarm(envelope)
         if envelope.read_index > log.last_index or (own and own.hash != envelope.read_hash):
             self._on_lost(
-                f"{sender.name} has read entry {envelope.read_index}, but that entry is now missing"
+                f"entry {envelope.read_index} is missing, although server {sender.name} read it "
+                "earlier"
             )
             return
         entry = records.entry_of(record, envelope, log.last, log.last_time_us, term)
@@ -679,7 +681,10 @@ class Relay(Sequencer):
 
     def _on_snapshot_differs(self, event: log_events.SnapshotDiffers) -> None:
         if not self._lost:
-            self._on_lost(f"the log's snapshot lacks a command that {self.server_name} has applied")
+            self._on_lost(
+                f"server {self.server_name} has applied a command that is missing from the "
+                "shared log's snapshot"
+            )
 
     def _is_snapshot_due(self) -> bool:
         """Return whether this server should save a snapshot.

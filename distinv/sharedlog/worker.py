@@ -24,9 +24,9 @@ from distinv.sharedlog.relay import Relay
 T = TypeVar("T")
 
 _TAIL_RECORDS = 256
-"""Number of records at the end of the log that are searched for a report of data loss.
+"""Number of records to read from the end of the log when looking for a report of data loss.
 
-Such a report stops every server that reads it, so few records can follow it.
+Servers stop writing when they see such a report, so it is always near the end.
 """
 
 
@@ -44,7 +44,10 @@ class WorkerHost(Protocol):
         ...
 
     async def install(self, head: SnapshotHead) -> None:
-        """Replace the store with the downloaded snapshot, if it is valid and extends the store."""
+        """Replace the store with the downloaded snapshot.
+
+        The snapshot is installed only if it is valid and continues the store's history.
+        """
         ...
 
 
@@ -163,7 +166,7 @@ class LogWorker:
             return f"record {wanted} is missing, and no snapshot covers it. {advice}"
         if head.position.ballot.term < self._relay.log.last.ballot.term:
             self._host.on_log_event(events.SnapshotDiffers())
-            return "the snapshot in the log is missing a credential revocation or a settings change"
+            return "the snapshot in the log is older than the latest revocation or settings change"
         if head.size_bytes > self._limits.snapshot_bytes_max:
             return "the snapshot in the log is larger than Limits.snapshot_bytes_max"
         while not self._relay.may_fetch_snapshot:
@@ -187,8 +190,7 @@ class LogWorker:
     async def _wait_for_snapshot(self, problem: str, unusable: SnapshotHead | None) -> None:
         """Wait for a usable snapshot.
 
-        Also read the end of the log, because the other servers may have reported data loss there
-        and stopped.
+        Meanwhile, check whether another server has reported data loss at the end of the log.
         """
         log = self._log
         if await snapshots.latest(log, self._relay.cluster_id) != unusable:
@@ -220,7 +222,7 @@ class LogWorker:
         number = head.position.index - head.voters_index
         if not records.is_source((await read_range(log, number, number))[0], head.position):
             return events.SnapshotSaved(
-                None, "the last record included in the snapshot is no longer in the log"
+                None, "the shared log has lost the record at which the snapshot was taken"
             )
         if not await upload.publish():
             return events.SnapshotSaved(None, "some of the snapshot's chunks are missing")
@@ -231,10 +233,7 @@ class LogWorker:
         return events.SnapshotSaved(head)
 
     async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Retry `call` until it succeeds.
-
-        Giving up and starting a new snapshot would leave unused chunks in the log.
-        """
+        """Retry `call` until it succeeds, so that a half-uploaded snapshot is never abandoned."""
         while True:
             with suppress(LogUnavailable):
                 return await call()

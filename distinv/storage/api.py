@@ -42,7 +42,7 @@ class EntryRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class TruncateRecord(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Removes all entries after `index`, which is never below the base."""
+    """Removes all entries after `index`. Entries that are already compacted cannot be removed."""
 
     index: int
 
@@ -56,7 +56,7 @@ class BootstrapRecord(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class BaseRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Sets the log's base: the log now starts after `position`.
+    """Moves the start of the log to just after `position`. That point is called the base.
 
     The other fields preserve the information that is still needed from the discarded entries.
 
@@ -64,8 +64,8 @@ class BaseRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
     kept (compaction). If the log ends earlier or has diverged, all entries are discarded and the
     next one follows `position` (snapshot installation).
 
-    Each base must be above the previous one. Repeating the current base, equal in every field, has
-    no effect. Any other base is invalid.
+    The base can only move forward. An exact copy of the current `BaseRecord` is also allowed, and
+    has no effect.
     """
 
     position: Position
@@ -91,16 +91,15 @@ class Recovered:
     cluster_name: str | None
     promised: Ballot
     entries: Sequence[Entry]
-    """All entries after the base (from index 1 if there is none), with their hash chain verified.
+    """All entries that have not been compacted. Their hash chain has been verified.
 
-    Entries that a later `BaseRecord` discards may disappear from this sequence too. Accessing them
-    then raises StorageError.
+    If an entry is compacted after recovery, accessing it here may raise StorageError.
     """
     birth: BootstrapRecord
     torn: bool
     """Whether the last commit was only partly written, and was therefore dropped."""
     base: BaseRecord | None = None
-    """The latest base, or None if the log still starts at index 1."""
+    """The latest `BaseRecord`, or None if the log has never been compacted."""
 
 
 class Storage(Protocol):

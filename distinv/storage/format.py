@@ -161,7 +161,7 @@ def check_file_head(data: bytes, segment: int) -> int:
         if magic == _MAGIC and is_valid and version not in _VERSIONS_READ:
             raise UnknownVersionError(version)
     raise DamagedError(
-        0, f"the file header does not match the segment number {segment} or the file's size"
+        0, f"the file header has the wrong file size or segment number (expected segment {segment})"
     )
 
 

@@ -93,7 +93,7 @@ class _Plan:
     last: Position
     node: int | None
     kept: int
-    """Index of the last existing entry that the commit keeps. New entries are in `added`."""
+    """Existing entries up to this index survive the commit."""
     added: list[Position] = field(factory=list)
 
     def take(self, record: Record) -> None:
@@ -125,8 +125,8 @@ class _Plan:
             return
         if position.index <= present.index:
             raise InconsistentRecordError(
-                f"the log already starts after index {present.index}, so its start cannot move "
-                f"to index {position.index}"
+                f"cannot compact the log to index {position.index}: it is already compacted to "
+                f"index {present.index}"
             )
         self.base = record
         if position.index < self.origin.index:
@@ -169,8 +169,7 @@ class JournalState:
     origin: Position = ORIGIN
     """Position just before the first known entry.
 
-    This is normally the position of `base`. It can differ while the journal is being scanned (see
-    `opened`).
+    This equals `base.position`, except during a scan of the journal (see `opened`).
     """
     last: Position = ORIGIN
     promised: Ballot = NO_BALLOT
@@ -180,20 +179,18 @@ class JournalState:
     locations: Locations = field(factory=Locations)
     """Locations of the entries, starting with entry `origin.index + 1`."""
     starts: list[tuple[int, int]] = field(factory=list)
-    """The segments from which the log can be rebuilt, oldest first.
+    """The segments at which recovery could start, oldest first. Older segments can be deleted.
 
-    Each item is (segment number, index of the last entry before that segment). A segment is removed
-    from this list if the log is truncated to a point before the segment's start. Segments older
-    than the first item are no longer needed.
+    Each item is (segment number, index of the last entry before that segment). Truncating the log
+    removes the items whose index is past the new end.
     """
 
     @classmethod
     def opened(cls, opening: OpeningRecord, promised: Ballot) -> JournalState:
         """Return the journal's state at the start of the oldest segment.
 
-        Some entries from earlier segments may be missing at this point. Either a later compaction
-        discarded them, or they are lost. When the scan has finished, `is_anchored` is False if they
-        are lost.
+        Entries from earlier segments are missing from this state. After the scan, `is_anchored`
+        tells whether they were compacted (True) or lost (False).
         """
         return cls(
             base=opening.base,
@@ -238,7 +235,10 @@ class JournalState:
     def apply(
         self, record: Record, end: Position, segment: int, file_offset: int, size: int
     ) -> None:
-        """Apply a record from a durable write. `end` is the end of the log after the record."""
+        """Update the state with a record that is already on disk.
+
+        `end` is the log's last position once the record is applied.
+        """
         self.last = end
         if isinstance(record, EntryRecord):
             self.locations.add(segment, file_offset, size)

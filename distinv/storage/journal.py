@@ -82,13 +82,10 @@ class Journal:
     """The error message for all further calls, or empty while the journal is usable."""
     _lock: int | None = field(init=False, default=None)
     _helpers: ThreadPoolExecutor | None = field(init=False, default=None)
-    """Two background threads: one can zero-fill a new segment while the other deletes old ones.
-
-    Zero-filling a segment takes as long as a hundred commits.
-    """
+    """Two background threads for slow work: creating new segments and deleting old ones."""
     _segment: Segment | None = field(init=False, default=None)
     _is_opened: bool = field(init=False, default=False)
-    """Whether the current segment has a complete write, and therefore an opening record."""
+    """Whether the opening record of the current segment has been written."""
     _spare: Future[Segment] | None = field(init=False, default=None)
     """The next segment. Its preallocation may still be in progress."""
     _oldest: int = field(init=False, default=0)
@@ -195,7 +192,10 @@ class Journal:
             raise
 
     def _check_there(self, first: int, last: int) -> int:
-        """Return the index before the log's first entry. Raises StorageError if out of range."""
+        """Raise StorageError unless the entries `first..last` are in the log.
+
+        Return the index just before the log's first entry.
+        """
         before, end = self._state.origin.index, self._state.last.index
         if not before < first <= last <= end:
             raise StorageError(f"entries {first}..{last} are not in the log ({before + 1}..{end})")
@@ -214,13 +214,13 @@ class Journal:
             else:
                 self._check_lock()
             segment = self._segment
-            assert segment is not None, "the journal is usable, so a segment must be open"
+            assert segment is not None, "a usable journal must have an open segment"
             if self.files.identity(str(segment.path)) != segment.identity:
                 raise file_moved(segment.path)
 
     def _check_lock(self) -> None:
         """Raise StorageError if the lock file was removed or replaced, which defeats the lock."""
-        assert self._lock is not None, "the journal is usable, so it must hold the directory lock"
+        assert self._lock is not None, "a usable journal must hold the directory lock"
         path = self.data_dir / LOCK_FILE
         if self.files.identity(str(path)) != self.files.identity(self._lock):
             raise file_moved(path)
@@ -260,12 +260,12 @@ class Journal:
         return chunks
 
     def _segment_for(self, records_bytes: int) -> tuple[Segment, bytes]:
-        """Return a segment that has room for the records, and the bytes to write before them.
+        """Return a segment that has room for the records, and a prefix to write before them.
 
-        Those bytes are the opening record if the segment is still empty. Otherwise they are empty.
+        The prefix is the opening record for a new segment, or `b""` for a segment already in use.
         """
         segment = self._segment
-        assert segment is not None, "the journal is usable, so a segment must be open"
+        assert segment is not None, "a usable journal must have an open segment"
         if self._is_opened and sectors_of(records_bytes) <= segment.sectors_left:
             return segment, b""
         opening = encode_record(self._state.opening(self._last_hash), self._state.promised)
@@ -275,7 +275,7 @@ class Journal:
         return segment, opening
 
     def _next_segment(self, current: Segment, sectors: int) -> Segment:
-        """Close `current`, which is durable, and switch to a segment with `sectors` free."""
+        """Close the current segment and switch to one with at least `sectors` free sectors."""
         size_bytes = max(self.segment_bytes, (1 + sectors) * SECTOR_BYTES)
         if size_bytes > SEGMENT_BYTES_MAX:
             raise StorageError(f"a commit of {size_bytes} bytes is too large for the journal")

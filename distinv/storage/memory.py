@@ -39,7 +39,7 @@ class _Image:
     promised: Ballot = NO_BALLOT
     birth: BootstrapRecord = _NO_BOOTSTRAP
     entries: list[Entry] = Factory(list)
-    """The entries after the base."""
+    """The entries that have not been compacted."""
 
     def apply(self, record: Record) -> None:
         if isinstance(record, EntryRecord):

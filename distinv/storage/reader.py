@@ -1,7 +1,7 @@
-"""Reading entries by disk location, from any thread and concurrently with commits.
+"""Read entries from their locations on disk.
 
-This is safe because a commit never modifies earlier data; it can only unlink segments below the
-base. Files are opened per call, so that no descriptor keeps an unlinked segment alive.
+Any thread may read, even during a commit, because commits never modify existing data. Each call
+opens and closes its own files, so that deleting a segment frees its disk space.
 """
 
 from __future__ import annotations
@@ -48,9 +48,9 @@ def read_entries(files: Files, directory: Path, first: int, locations: Locations
 
 
 def _end_of_run(locations: Locations, start: int) -> int:
-    """Find the entries from `start` onward that are close enough together for a single read.
+    """Return the end of a run of nearby entries, which can be fetched with one read.
 
-    Return the position in `locations` just after the last of them.
+    The run is `locations[start:end]`.
     """
     at = start + 1
     while at < len(locations) and locations.segment(at) == locations.segment(start):
@@ -88,10 +88,10 @@ def _read_run(files: Files, directory: Path, first: int, locations: Locations) -
 
 @frozen(eq=False)
 class StoredEntries(Sequence[Entry]):
-    """A lazy view of the log as of recovery, which reads entries from disk on access.
+    """A view of the log as it was at recovery. Entries are read from disk on demand.
 
-    Later commits do not affect the view, except that entries discarded by a new base may be deleted
-    from disk. Any access may raise StorageError or CorruptLog.
+    Later commits do not change the view, but compaction may delete its entries from disk. Any
+    access may raise StorageError or CorruptLog.
     """
 
     _files: Files

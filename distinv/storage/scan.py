@@ -2,11 +2,9 @@
 
 See `distinv.storage.format` for how a torn write is distinguished from corruption.
 
-Compaction unlinks the oldest segments, and a crash may interrupt it. The log then may not be
-recoverable from the oldest remaining segment, if it was truncated to before that segment's start
-while the segment was in use. In that case the scan restarts from the next segment. This cannot hide
-lost entries, because the final base must be at or above the start of the first segment that was
-scanned.
+A crash during compaction can leave obsolete segments on disk. If the log cannot be rebuilt from the
+oldest segment, the scan starts again from the next one. A final check makes sure that the skipped
+segments held no entries that are still needed.
 """
 
 from __future__ import annotations
@@ -54,7 +52,7 @@ class Scan:
     """The result of a scan: the journal's state, and where to continue writing."""
 
     oldest: int = 0
-    """The oldest segment on disk, even if it is obsolete; 0 if there is none."""
+    """Number of the oldest segment on disk, or 0 if there is none."""
     state: JournalState = field(factory=JournalState)
     last_number: int = 0
     """Number of the last complete write, or 0 if there is none."""
@@ -71,9 +69,9 @@ class Scan:
     is_opened: bool = False
     """Whether the current segment has a complete write."""
     unused: int = 0
-    """Number of the last segment if that segment is still empty and can be used, or else 0.
+    """Number of an empty segment at the end of the journal, or 0 if there is none.
 
-    An empty segment can be used only if it has the current format.
+    Segments in an older format do not count.
     """
     torn: TornWrite | None = None
     """The most recent incomplete write, unless a complete write follows it."""
@@ -188,7 +186,7 @@ class _Scanner:
             )
         known = found.torn == TornWrite(self.segment, sector - head.part, head.number)
         if head.number <= found.highest_number and not known:
-            raise DamagedError(sector, f"a sector of write {head.number} is out of order")
+            raise DamagedError(sector, f"this sector of write {head.number} is in the wrong place")
 
     def follows_what_was_dropped(self) -> bool:
         """Return whether earlier writes may be missing because old segments were deleted."""
@@ -268,7 +266,7 @@ class _Scanner:
             if item.promised != state.promised:
                 raise DamagedError(
                     sector,
-                    "the ballot in a record's header is not the ballot that was last promised",
+                    "a record's header contains the wrong promised ballot",
                 )
 
     def position_at(self, index: int) -> Position:

@@ -32,7 +32,7 @@ from distinv.storage.segments import segment_numbers, segment_path
 @frozen
 class Tail:
     entries: tuple[Entry, ...]
-    """Consecutive entries, the last of which may be uncommitted."""
+    """Consecutive entries. The newest ones may not be committed yet."""
     node: int | None
     """Id of the server that owns the journal."""
     error: Exception | None

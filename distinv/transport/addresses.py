@@ -16,7 +16,7 @@ from distinv.transport.resolve import NameNotFound, is_ip_address, is_loopback, 
 
 EVERYWHERE = "0.0.0.0"
 _TIMEOUT_S = 1.0
-"""Timeout for name lookups while checking at startup that the given servers are reachable."""
+"""Timeout for DNS lookups during the startup check of the server addresses."""
 
 
 @frozen

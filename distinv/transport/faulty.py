@@ -227,7 +227,10 @@ class _Held:
 
 
 class FaultyGroup:
-    """A group listener that injects faults on receipt, so each receiver has independent losses."""
+    """A multicast listener that injects faults into the datagrams that it receives.
+
+    Each receiver therefore loses different datagrams.
+    """
 
     def __init__(self, inner: GroupListener, transport: FaultyTransport) -> None:
         self._inner = inner
@@ -253,7 +256,9 @@ class FaultyTransport:
         self._inner = inner
         self._settings = settings
         self._cuts = cuts
-        """Addresses blocked by code in this process. The control file's are kept in `_steering`."""
+        """Addresses blocked through the API. Addresses blocked by the control file are in
+        `_steering`.
+        """
         self._steering = steering
         # Mix in the address, so that transports with the same seed do not drop the same datagrams.
         seed = settings.seed
@@ -308,7 +313,7 @@ class FaultyTransport:
         return FaultyGroup(self._inner.join_group(group), self)
 
     def judge_heard(self, datagrams: list[Datagram]) -> list[Datagram]:
-        """Apply cuts, loss and duplication, but no delay, to datagrams received from a group."""
+        """Randomly drop or duplicate received multicast datagrams, and drop blocked ones."""
         self._steer()
         received: list[Datagram] = []
         for datagram in datagrams:

@@ -73,9 +73,9 @@ class GroupSocket:
         return any(joined)
 
     def _join(self, host: str) -> bool:
-        """Join the group on one interface.
+        """Join the multicast group on one interface.
 
-        This is called repeatedly, because an interface leaves the group when it is unplugged.
+        Unplugging an interface ends its membership, so this method is called periodically.
         """
         member = socket.inet_aton(self._group[0]) + socket.inet_aton(host)
         try:

@@ -141,7 +141,7 @@ class UdpTransport:
     def _drain_with_pktinfo(self) -> list[Datagram]:
         """Like `_drain`, but also record the local address at which each datagram arrived.
 
-        This costs about a microsecond per datagram, and replying from that address costs another.
+        This adds about a microsecond to each receive and to each reply.
         """
         assert self._sources is not None
         batch: list[Datagram] = []
@@ -159,10 +159,10 @@ class UdpTransport:
         return batch
 
     async def probe(self, address: Address) -> bool:
-        """Return whether the host reports that no process is listening at `address`.
+        """Return True if the host responds with the ICMP error "port unreachable".
 
-        A connected socket receives the ICMP "port unreachable" error. No reply proves nothing, and
-        gives False. The call takes at most `probe_tries` times `probe_wait_us`.
+        Return False if the host does not respond. The call takes at most `probe_tries *
+        probe_wait_us`.
         """
         try:
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as connected:

@@ -43,10 +43,10 @@ class CloseSession(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class ClusterSettings(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Cluster settings: the protocol version and limits for executing all later commands.
+    """Sets the protocol version and the limits that apply to all later commands.
 
-    During a rolling upgrade or configuration change, all servers thus switch at the same log
-    position. Until the first such entry, each server uses protocol 1 and its own limits.
+    Because the settings are in the log, all servers switch to them at the same point. Until the
+    first such entry, each server uses protocol 1 and its own limits.
     """
 
     protocol: int

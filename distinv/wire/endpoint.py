@@ -210,9 +210,9 @@ class Endpoint:
         return None
 
     def change_seals(self, seals: Sequence[Seal]) -> None:
-        """Encrypt with the first seal from now on, and accept all of them for decryption.
+        """Replace the seals. The first is the default for encryption, and all can decrypt.
 
-        A peer that uses one of the other seals gets its replies under that seal.
+        Replies to a peer are encrypted with the seal that the peer uses.
         """
         before = [self._seal, *self._others]
         self._seal, *self._others = seals
@@ -297,8 +297,8 @@ class Endpoint:
         ]
 
     def _match_peer_seal(self, peer: Peer) -> None:
-        """Reply with the key that the peer just used, unless the peer is known to have our primary
-        key.
+        """Switch to the key that the peer just used, unless we already use our primary key with
+        it.
         """
         if peer.seal is not self._seal:
             peer.seal = self._sender_auth[0]
@@ -315,9 +315,10 @@ class Endpoint:
     def _handle_slow_path(
         self, peer: Peer, header: Header, chunks: Sequence[Chunk], address: Address, now: int
     ) -> list[Incoming] | None:
-        """Handle a datagram with a Hello, or with an unexpected boot id or source address.
+        """Handle an unusual datagram: a handshake, or one with an unexpected boot id or address.
 
-        Return the messages to deliver, or None if the caller should also process the link chunks.
+        Return the messages to deliver, or None if the caller should continue with normal
+        processing.
         """
         if header.receiver_boot not in (0, self._boot):
             peer.challenge(address, header.sender_boot, self._sender_auth[0], now)
@@ -345,11 +346,11 @@ class Endpoint:
     def _on_other_address(
         self, peer: Peer, counter: int, address: Address, now: int, *, for_us: bool
     ) -> None:
-        """Handle a datagram that a verified peer sent from an address other than its current one.
+        """Handle a datagram that a known peer sent from a new address.
 
-        The newest datagram addressed to this process (`for_us`) sets the return address, whatever
-        it contains. A broadcast does not, because it is sent from all of the peer's addresses. But
-        if the current address has gone silent, the peer is challenged to reply from the new one.
+        If the datagram was addressed to this process (`for_us`), switch to the new address. A
+        broadcast is weaker evidence, because peers broadcast from all of their addresses. It only
+        triggers a handshake, and only if the old address has gone silent.
         """
         if not for_us:
             if peer.seems_moved(now):
@@ -361,8 +362,8 @@ class Endpoint:
     def _unordered_only(
         self, chunks: Sequence[Chunk], header: Header, address: Address, *, known: bool = False
     ) -> list[Incoming]:
-        """Return the datagram's unordered messages with `fresh` set to False. Ignore other
-        chunks.
+        """Return only the datagram's unordered messages, marked as possible replays (not
+        `fresh`).
         """
         foreign = self._is_foreign(header)
         known = known and not foreign
@@ -434,10 +435,9 @@ class Endpoint:
     def _take_wrong_key_untrusted(
         self, data: bytes, header: Header, address: Address, now: int
     ) -> list[Incoming]:
-        """Handle a WRONG_KEY datagram. No reply is ever sent.
+        """Handle a WRONG_KEY datagram, without replying.
 
-        The datagram is accepted only if it contains our boot id. That shows that its sender has
-        received a datagram from us.
+        Ignore it unless it echoes our boot id, which shows that it responds to a datagram from us.
         """
         _CLEAR.open_untrusted(0, 0, data[:HEADER_BYTES], data[HEADER_BYTES:])
         asked = header.receiver_boot == self._boot
@@ -534,9 +534,9 @@ class Endpoint:
             self._touched[known.id] = known
 
     def mark_client(self, peer: NodeId) -> None:
-        """Mark `peer` as a client, so that retransmission stops while it is silent.
+        """Mark `peer` as a client. Retransmission to a client pauses while the client is silent.
 
-        This is safe because a client keeps sending for as long as it waits for a reply.
+        A client that is waiting for a reply is never silent, so no reply is held up.
         """
         known = self._peers.get(peer)
         if known is not None:
@@ -720,7 +720,7 @@ class Endpoint:
     def _notice(
         self, kind: str, address: Address, detail: str, now: int, *, rejected: bool = False
     ) -> bool:
-        """Emit a warning and return True, unless the same one was emitted recently."""
+        """Emit a warning unless it was emitted recently. Return whether it was emitted."""
         key = (kind, address, rejected)
         if self._next_notice_at.get(key, now) > now:
             return False
@@ -738,10 +738,7 @@ _SAME_ID = "two processes have the same id: was a data directory copied?"
 
 
 def _hello_of(chunks: Sequence[Chunk]) -> Hello | None:
-    """Return the datagram's Hello, if any.
-
-    A Hello is always the first chunk, so that it applies to all the other chunks.
-    """
+    """Return the datagram's Hello, if any. A Hello is always the first chunk."""
     first = chunks[0] if chunks else None
     return first if isinstance(first, Hello) else None
 

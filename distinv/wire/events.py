@@ -29,15 +29,15 @@ class Incoming(msgspec.Struct, frozen=True, gc=False):
     foreign: bool
     """Whether the sender belongs to another cluster.
 
-    If so, only Beacon and the inter-cluster messages are accepted.
+    Other clusters may send only beacons and inter-cluster messages.
     """
     cluster_id: int
     """The sender's cluster id, or 0 if it has none yet."""
     known: bool = True
-    """Whether the sender has completed a handshake with us and the message is not a replay.
+    """Whether the message comes from a connected peer and is not a replay.
 
-    This is always True if `fresh` is True. It can also be True for an IP multicast message, which
-    is never fresh because it names no receiver.
+    Every `fresh` message is also `known`. An IP multicast message can be `known`, but is never
+    `fresh`.
     """
     seal: Seal | None = None
     """The seal to use for a reply to `address`."""
@@ -81,15 +81,15 @@ class Notice:
     address: Address
     detail: str
     rejected: bool = False
-    """Whether the peer rejected a datagram from us. If False, we found the problem ourselves."""
+    """True if the peer reported the problem, and False if this process detected it."""
 
 
 @frozen
 class DuplicateSeen:
-    """A datagram from `address` carried this process's own id.
+    """Reports a datagram whose sender uses the same id as this process.
 
-    The sender is either a duplicate of this server or a replay of an earlier run. The event is
-    emitted for every such datagram.
+    Either another server has this id, or an old datagram was replayed. The event is emitted for
+    every such datagram.
     """
 
     address: Address

@@ -68,7 +68,7 @@ def encode_header(header: Header) -> bytes:
 encode_plain_header: Callable[[bytes, int, int, int, int, int], bytes] = partial(
     _HEADER.pack, MAGIC, VERSION, 0
 )
-"""Encode a header that has no flags. This is a fast path for the most common case.
+"""Fast path for encoding a header that has no flags set.
 
 The arguments are the header fields after `flags`.
 """

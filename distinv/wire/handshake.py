@@ -24,7 +24,7 @@ from distinv.wire.frame import PROTOCOL_VERSIONS, Hello, common_protocol, encode
 from distinv.wire.seal import ReplayWindow
 
 _RETIRED_KEPT = 4
-"""Number of past boot ids to keep. This is enough to detect two processes that share an id."""
+"""Number of a peer's earlier boot ids that are remembered, to detect duplicate peer ids."""
 
 
 class HandshakeResult(Enum):
@@ -32,7 +32,7 @@ class HandshakeResult(Enum):
 
     NOTHING = auto()
     ADOPTED = auto()
-    """The first process under this peer id has been verified."""
+    """The first handshake with this peer has completed."""
     RESTARTED = auto()
     """A new process has replaced the previously verified one."""
     FORGOTTEN = auto()
@@ -40,7 +40,7 @@ class HandshakeResult(Enum):
     MISMATCH = auto()
     """The process passed the challenge, but has no protocol version in common with us."""
     DUPLICATE = auto()
-    """A process that had been replaced is still alive, so two processes share this id."""
+    """Two running processes use the same peer id."""
 
 
 class Handshake:
@@ -61,7 +61,7 @@ class Handshake:
         self._current_challenge = 0
         """The challenge that the peer's current process answered during the handshake."""
         self._next_challenge = self._new_challenge()
-        """The challenge for the next handshake with a new process of this peer."""
+        """The challenge that the peer must answer when it first connects or restarts."""
         self._their_challenge = 0
         self._hello_counter = 0
         self._retired: tuple[int, ...] = ()
@@ -76,7 +76,9 @@ class Handshake:
         return counter == self.seen.highest
 
     def hello_to(self, boot: int, echo: int) -> bytes:
-        """Return a Hello chunk for the process `boot`, or for any process if `boot` is 0."""
+        """Return a Hello chunk addressed to the given boot id. A boot id of 0 matches any
+        process.
+        """
         challenge = (
             self._current_challenge
             if self.boot and boot in (0, self.boot)
@@ -92,10 +94,11 @@ class Handshake:
     def on_hello(
         self, hello: Hello, boot: int, counter: int, addressed_to_us: bool, *, silent: bool = False
     ) -> HandshakeResult:
-        """Handle a Hello from the peer process whose boot id is `boot`.
+        """Handle a Hello. `boot` is the sender's boot id.
 
-        If `boot` is the peer's current process, the caller must already have checked for a replay.
-        Pass `silent=True` if the current process has sent nothing for so long that it must be dead.
+        If the sender is already connected, the caller must first check that the Hello is not a
+        replay. Pass `silent=True` if the connected process has been silent for so long that it must
+        be dead.
         """
         if boot == self.boot:
             return self._on_known(hello, counter)

@@ -91,7 +91,7 @@ class Holder:
 
 
 class ClusterSeal:
-    """The seal for a cluster key. It also opens datagrams from holders of credentials."""
+    """The seal for a cluster key. It can also decrypt datagrams from clients with a credential."""
 
     overhead_bytes = KeySeal.overhead_bytes
 
@@ -134,7 +134,8 @@ class ClusterSeal:
 class ClientSeal(ClusterSeal):
     """The seal of a client that has the cluster key.
 
-    It rejects tickets, so that a credential holder cannot impersonate a server.
+    It rejects datagrams that were encrypted with a credential. Otherwise another client could pose
+    as a server.
     """
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
@@ -275,7 +276,7 @@ def _open_box(private: X25519PrivateKey, box: bytes) -> bytes | None:
 
 
 _BOX_NONCE = bytes(_NONCE_BYTES)
-"""A fixed nonce is safe because every box is encrypted under a fresh key."""
+"""Fixed nonce for encrypting a new cluster key. Each encryption key is used only once."""
 
 
 def _box_cipher(shared: bytes, both: bytes) -> AESGCM:

@@ -49,13 +49,16 @@ from distinv.wire.stream import StreamReader, StreamWriter
 WINDOW_FLOOR_SEGMENTS = 4
 """The byte window never shrinks below this many segments."""
 _BACKOFF_DOUBLINGS_MAX = 2
-"""Caps the NAK backoff at four times `link_nak_us`, since a gap blocks all later segments."""
+"""Maximum number of times that the delay between requests for a missing segment is doubled.
+
+The limit is low because a missing segment holds up all later ones.
+"""
 _TIMEOUT_DOUBLINGS_MAX = 10
-"""The retransmission timeout reaches its ceiling well before this many doublings."""
+"""Maximum number of times that the retransmission timeout is doubled."""
 _WINDOW_STEP_DIVISOR = 16
 """Each ack restores 1/16 of the full window, so a halved window recovers after eight acks."""
 _MIN_SPLIT_DIVISOR = 4
-"""A segment is split to fill up a datagram only if the free space is at least 1/4 of a segment."""
+"""Do not split a segment just to fill a space smaller than 1/4 of a segment."""
 
 
 NEVER = 1 << 62
@@ -124,9 +127,9 @@ class LinkSender:
         self._probe_at = NEVER
         self._timeout_at = NEVER
         self.wake_at = NEVER
-        """Time at which the sender next has work to do, or 0 if chunks may be ready now.
+        """Time at which to call `take_chunks` next, or 0 to call it now.
 
-        Updated by sends and acknowledgements, but not by `push`.
+        `push` does not update this value.
         """
         self._doublings = 0
         self._smoothed_us = 0
@@ -318,9 +321,8 @@ class LinkReceiver:
         self._stats = context.stats
         self._order = Reordering[bytes](0, len, self._limits.link_reorder_bytes)
         self._recent_gaps: deque[tuple[int, int]] = deque()
-        """Segments recently found to be missing.
-
-        Each item is (sequence number, count of datagrams received when the gap was found).
+        """Segments recently found to be missing, as (sequence number, value of `_datagrams`
+        then).
         """
         self._datagrams = 0
         self.ask_at = NEVER
@@ -362,9 +364,9 @@ class LinkReceiver:
             self._recent_gaps.clear()
 
     def on_announce(self, announce: Announce, now: int) -> None:
-        """Handle an Announce chunk by marking every segment that has not arrived as lost.
+        """Handle an Announce chunk, which tells how many segments the sender has sent.
 
-        The sender is idle, so no more segments are on their way.
+        Any of those segments that have not arrived are treated as lost.
         """
         self.ack_at = now
         order = self._order
@@ -379,10 +381,9 @@ class LinkReceiver:
             self.ask_at = min(self.ask_at, ask_at)
 
     def end_datagram(self, now: int) -> None:
-        """Count a received data datagram.
+        """Count a received datagram, and request the segments that are three datagrams overdue.
 
-        A missing segment is requested (NAK) once three more datagrams have arrived. Call this
-        method only while segments are missing, that is, while `ask_at` is set.
+        Call this method only while segments are missing (`ask_at` is set).
         """
         self._datagrams += 1
         while self._recent_gaps and self._recent_gaps[0][1] + 3 <= self._datagrams:

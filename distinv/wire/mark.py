@@ -31,13 +31,13 @@ class Mark(NamedTuple):
     hash_prefix: bytes
     """The first bytes of the hash of the entry at `log_index`.
 
-    These bytes can identify the history only until that entry is compacted.
+    A server can check them only if it has not yet compacted that entry.
     """
     seq: int
     number: int
-    """Second part of the last ledger row's key; the first part is `seq`.
+    """Together with `seq`, the key of the last ledger row.
 
-    If reservations expire after a command, those expiries are numbered from 1.
+    The number distinguishes rows that share a `seq`, such as expired reservations.
     """
     checksum: int
     """Checksum of the last ledger row. It can identify the history even after the log is
@@ -49,7 +49,7 @@ class Mark(NamedTuple):
 
 
 BEGINNING = bytes(_LAYOUT.size)
-"""The mark for the very start of a log. Every history contains it."""
+"""The mark for the start of the log. It matches every history."""
 
 
 def decode_mark_untrusted(data: bytes) -> Mark | None:

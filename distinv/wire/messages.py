@@ -58,7 +58,10 @@ class Beacon(_Message, frozen=True, tag=2):
     expect: Number
     """Number of servers that an uninitialized server waits for; 0 means as many as it finds."""
     blank_peers: Numbers
-    """The uninitialized peers that the sender has seen. Empty if the sender is waiting to join."""
+    """Ids of the uninitialized servers that the sender has discovered.
+
+    Empty if the sender is waiting to join an existing cluster.
+    """
     oldest_protocol: Number = PROTOCOL_VERSIONS[0]
     newest_protocol: Number = PROTOCOL_VERSIONS[1]
     """Range of supported protocol versions; see `distinv.wire.frame.PROTOCOL_VERSIONS`."""
@@ -74,9 +77,9 @@ class Beacon(_Message, frozen=True, tag=2):
     limits: Annotated[tuple[Limit, ...], _MANY] = ()
     """The sender's `SharedLimits` that differ from the defaults."""
     mark: EncodedMark = b""
-    """History mark that shows how far the sender has applied the log. Set only on a shared log."""
+    """How far the sender has applied the log. Empty unless the cluster uses a shared log."""
     forked: Number = 0
-    """Set to the receiver's id to tell the receiver that its history differs from the sender's."""
+    """The receiver's id if the two servers' histories have diverged, or else 0."""
 
 
 class IdentityProbe(_Message, frozen=True, tag=3):
@@ -103,17 +106,14 @@ class IdentityConflict(_Message, frozen=True, tag=4):
     boot: Number
     """The sender's boot id."""
     up_us: Number
-    """How long the sender has been active in the cluster.
-
-    The value is 0 while the sender is still checking that its own id is unique.
-    """
+    """How long the sender has been active in the cluster, or 0 if it is still starting up."""
 
 
 # --- duplicate cluster names (unordered, see `distinv.server.dissolving`) ---------------------
 
 
 class ClusterProbe(_Message, frozen=True, tag=7):
-    """A probe that asks another cluster of the same name whether it is alive and in use."""
+    """Asks whether another cluster with the same name is running and in use."""
 
     cluster_name: Text
     nonce: Number
@@ -156,11 +156,11 @@ class BootstrapReply(_Message, frozen=True, tag=6):
     cluster_id: Number
     accepted: bool
     rival: VoterSet | None
-    """If the sender rejects the offer, this is the other proposal that it has already accepted."""
+    """The competing proposal that the sender has already accepted, if any."""
 
 
 class Join(_Message, frozen=True, tag=8):
-    """A non-voting member's request to be sent the log. Unordered."""
+    """Asks the leader to replicate its log to a non-voting member. Unordered."""
 
     server_name: Text
 
@@ -197,7 +197,7 @@ class PreVoteReply(_Message, frozen=True, tag=13):
     granted: bool
     promised: Ballot
     leader: Number
-    """In a rejection, the leader that the sender is in contact with, or 0 if there is none."""
+    """If the vote is rejected, the id of the sender's current leader, or 0 if it has none."""
 
 
 class Prepare(_Message, frozen=True, tag=14):
@@ -205,10 +205,9 @@ class Prepare(_Message, frozen=True, tag=14):
 
     ballot: Ballot
     ordered_by: Ballot
-    """In a leadership transfer, the ballot of the leader that requested the transfer.
+    """The old leader's ballot if this election is a leadership transfer, or else `NO_BALLOT`.
 
-    Otherwise this is `NO_BALLOT`, and a receiver that still has a working leader does not support
-    the candidate.
+    Only a transfer can replace a leader that is still working.
     """
     voters_index: Number
     """Index of the candidate's latest voter set. See `PreVote.voters_index`."""
@@ -268,7 +267,7 @@ class PullReply(_Message, frozen=True, tag=19):
     held: bool
     """Whether the sender has the last entry that was requested."""
     matches: Number
-    """If the sender's log lacks the requested start position, the index from which to retry."""
+    """The index from which to retry if the sender's log lacks the requested start position."""
     base: Number
     """Index of the sender's last compacted entry. Entries up to here exist only in a snapshot."""
 
@@ -285,27 +284,23 @@ class Heartbeat(_Message, frozen=True, tag=20):
     it.
     """
     acknowledged: Number | None = None
-    """The highest index that the receiver has acknowledged in this ballot. Sent after a link reset.
+    """The highest index that the follower has acknowledged to this leader.
 
-    The value is 0 if the receiver has acknowledged the ballot but no entries. It is None if the
-    receiver has not replied in this ballot yet. See `distinv.core.votes`.
+    The leader sends it after a link reset, so that the follower can detect data loss (see
+    `distinv.core.votes`). It is 0 if no entries were acknowledged, and None if the follower has not
+    replied yet.
     """
 
 
 class HeartbeatAck(_Message, frozen=True, tag=21):
     ballot: Ballot
     verified: Number
-    """Highest index up to which the sender's log is durable and known to match the leader's log.
-
-    See invariant 6.
-    """
+    """The sender has durably stored the leader's entries up to this index. See invariant 6."""
     commit: Number
     round: Number
     clock_us: Number
     protocol: Number = PROTOCOL_VERSIONS[1]
-    """The newest protocol version that the sender supports. The sender cannot store newer
-    entries.
-    """
+    """The newest protocol version that the sender supports."""
     abstains: bool = False
     """Whether the sender was removed on request, and so must not be promoted automatically."""
 
@@ -316,9 +311,7 @@ class BallotRejected(_Message, frozen=True, tag=22):
     ballot: Ballot
     promised: Ballot
     leader: Number
-    """Id of the leader of the ballot `promised`, or 0 if the sender has not heard from that
-    leader.
-    """
+    """Id of the leader that holds the `promised` ballot, or 0 if the sender does not know it."""
 
 
 # --- replication ------------------------------------------------------------------------------
@@ -354,9 +347,9 @@ class AppendMismatch(_Message, frozen=True, tag=32):
 
 
 class SnapshotNeeded(_Message, frozen=True, tag=33):
-    """Tells a follower that it needs a snapshot, because its log ends before `base`.
+    """Tells a follower to fetch a snapshot. Unordered.
 
-    The leader's log starts after `base`. Unordered.
+    The follower needs entries up to `base`, which the leader has already compacted.
     """
 
     ballot: Ballot
@@ -366,8 +359,7 @@ class SnapshotNeeded(_Message, frozen=True, tag=33):
 class SnapshotPull(_Message, frozen=True, tag=34):
     """Requests the next chunk of a snapshot. Unordered.
 
-    The receiver may send a different snapshot instead, as long as that snapshot's index is greater
-    than `above`.
+    The receiver may instead send any other snapshot whose index is greater than `above`.
     """
 
     digest: Annotated[bytes, Meta(max_length=HASH_BYTES)]
@@ -398,10 +390,10 @@ class ReadIndexReply(_Message, frozen=True, tag=41):
     number: Number
     ballot: Ballot
     index: Annotated[int, Meta(ge=-1, le=NUMBER_MAX)]
-    """The index that the follower must apply before it serves its waiting reads.
+    """The follower may answer its waiting reads once it has applied this index.
 
-    This covers the reads that were already waiting when the follower sent `ReadIndex`. The value is
-    -1 if the replying server is not the leader.
+    Reads that arrived after the follower sent `ReadIndex` must wait for the next reply. The value
+    is -1 if the replying server is not the leader.
     """
 
 
@@ -450,9 +442,9 @@ class Request(_Message, frozen=True, tag=52):
     trace: Annotated[bytes, Meta(max_length=64)] = b""
     """The caller's trace context, for observers. It never enters the log."""
     key: Annotated[bytes, Meta(max_length=HASH_BYTES)] = b""
-    """In a forwarded request, the fingerprint of the client's cluster key.
+    """Fingerprint of the client's cluster key. Set only when a follower forwards the request.
 
-    The leader checks it, because the follower may not know yet that the key has been dropped.
+    The leader uses it to reject keys that have just been dropped.
     """
 
 
@@ -501,7 +493,7 @@ class Answer(_Message, frozen=True, tag=56):
     number: Number
     result: bytes
     mark: EncodedMark = b""
-    """History mark that shows how far the server has applied the log. See `Reply.mark`."""
+    """How far the server has applied the log. See `Reply.mark`."""
 
 
 class QueryFailed(_Message, frozen=True, tag=57):
@@ -520,12 +512,12 @@ class HistoryQuery(_Message, frozen=True, tag=72):
 
     mark: EncodedMark
     server: Number
-    """Id of the last server whose history was known to include `mark`."""
+    """Id of the last server that confirmed `mark`."""
     session: Number
     nonce: Number
     """The nonce from the client's `OpenSession`.
 
-    The session id alone is not enough, because protocol 2 may issue the same id twice.
+    It distinguishes two sessions that have the same id, which is possible in protocol 2.
     """
     answered: Number
     """The client has received replies to all commands up to this number."""
@@ -663,7 +655,7 @@ class StatusReply(_Message, frozen=True, tag=62):
     keys: Annotated[tuple[KeyInUse, ...], _MANY] = ()
     """The server's cluster keys, primary first. Empty if it has none or does not report them."""
     log: LogStatus | None = None
-    """None if the cluster uses the built-in log."""
+    """Status of the shared log, or None if the cluster uses the built-in log."""
     disk: DiskSpace | None = None
     """None if the server keeps its data in memory or does not report disk space."""
     forks: Annotated[tuple[ServerInfo, ...], _MANY] = ()
@@ -671,9 +663,9 @@ class StatusReply(_Message, frozen=True, tag=62):
 
 
 class EndSession(_Message, frozen=True, tag=63):
-    """Closes a session by appending to the log. Ordered.
+    """Asks the cluster to close a session. Ordered.
 
-    Afterwards, each pending command of the session has either been applied or never will be.
+    Once the request is committed, no further command of the session is applied.
     """
 
     session: Number
@@ -721,13 +713,11 @@ class Removed(_Message, frozen=True, tag=66):
     """
 
     stop: bool
-    """Whether the receiver should stop, because it asked to leave. Otherwise it becomes a
-    learner.
-    """
+    """True if the receiver should shut down, and False if it should continue as a learner."""
     voters_index: Number
     """Index of the leader's latest voter set.
 
-    The receiver can become a voter again only through a voter set with a higher index.
+    Only a later voter set can make the receiver a voter again.
     """
 
 

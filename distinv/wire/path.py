@@ -19,7 +19,10 @@ IP_AND_UDP_BYTES = 28
 SMALL_PAYLOAD_BYTES = 576 - IP_AND_UDP_BYTES
 """Every IPv4 host accepts packets of 576 bytes (RFC 791)."""
 NETWORK_PAYLOAD_BYTES_MAX = 9_216
-"""Size of the largest jumbo frame. Larger datagrams are for loopback and never shrink."""
+"""Size of the largest jumbo frame.
+
+A larger datagram size can only be meant for loopback, so the MTU is then not probed.
+"""
 
 _PROBES_TO_SHRINK = 3
 _PROBES_TO_REPORT = 24
@@ -61,9 +64,9 @@ class Path:
 
     @property
     def is_diagnosed(self) -> bool:
-        """Whether so many probes have failed that random packet loss cannot be the cause.
+        """Whether it is time to report a small MTU, because too many probes have failed.
 
-        This is true only until the next probe, so the problem is reported once.
+        The value turns False again at the next probe, so the problem is reported only once.
         """
         return self.probes == _PROBES_TO_REPORT
 

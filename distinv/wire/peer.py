@@ -27,7 +27,7 @@ from distinv.wire.seal import Seal
 
 _MOVES = 2
 _TIMEOUTS_TO_SUSPEND = 4
-"""Number of timeouts (about one second) after which the link to a client is suspended."""
+"""Stop sending to a client after this many timeouts, which take about one second in total."""
 
 
 @frozen
@@ -48,7 +48,7 @@ class Peer:
         self.id = id
         self.path = path
         self.seal = seal
-        """The seal for datagrams to this peer. It uses a key that the peer has."""
+        """The seal that encrypts datagrams to this peer."""
         self.address: Address | None = None
         self.seen_here_at: int | None = None
         """Time when the last datagram arrived from `address`, or None if none has arrived from
@@ -107,8 +107,8 @@ class Peer:
     def drop_links(self, *, restarted: bool) -> None:
         """Reset the link because the peer has restarted or has forgotten about us.
 
-        The receiving side is reset only after a restart. Otherwise the peer's epoch numbers keep
-        increasing, so the existing `LinkReceiver` remains valid.
+        The receiving side is reset only after a restart, because only then do the peer's epoch
+        numbers start over.
         """
         self._begin_stream()
         self.urgent.clear()
@@ -116,7 +116,10 @@ class Peer:
             self._receiver = LinkReceiver(0, self._context)
 
     def take(self, chunks: Sequence[Chunk], now: int, bodies: list[bytes]) -> bool:
-        """Process the chunks of a new datagram. Return False if the peer cannot read our stream."""
+        """Process the chunks of a new datagram.
+
+        Return False if the peer reports that our data is unreadable.
+        """
         sender, receiver = self._sender, self._receiver
         data = rejected = self.suspended = False
         for chunk in chunks:
@@ -194,7 +197,9 @@ class Peer:
             self.hello_at = now
 
     def learn(self, address: Address, now: int) -> None:
-        """Record the peer's address. If messages are queued, schedule a handshake retry there."""
+        """Record the peer's address, and schedule a handshake if messages are waiting to be
+        sent.
+        """
         self.address = address
         if self.in_use and not self.boot:
             self._hello_attempts = 0
@@ -206,11 +211,11 @@ class Peer:
         self.hello_at = NEVER
 
     def may_move(self, now: int) -> bool:
-        """Return whether to follow the peer to a new address from which it is sending to us.
+        """Return whether to switch to the peer's new address now.
 
-        Two moves in a row are allowed, so that the next genuine datagram can undo a move caused by
-        an intercepted one. Further moves must wait, because two servers that share two networks
-        could otherwise chase each other between them forever. Jitter lets one of them move first.
+        Switches are rate-limited. Otherwise two servers that share two networks could alternate
+        between them forever. Two switches in a row are allowed, so that a switch caused by an
+        attacker can be undone at once.
         """
         if now >= self._moves_reset_at:
             pause_us = self._context.timing.suspect_floor_us

@@ -23,10 +23,7 @@ from distinv.errors import BadDatagram, ConfigError
 KEY_BYTES = 32
 FINGERPRINT_BYTES = 4
 _SUBKEYS_KEPT = 16_384
-"""Size of the subkey cache, which has room for every peer (`Limits.peers_max`).
-
-A cache miss costs 3 µs.
-"""
+"""Maximum number of cached subkeys. This is enough for one per peer (`Limits.peers_max`)."""
 _CHECKSUM_BYTES = 4
 _NONCE_BYTES = 12
 
@@ -77,7 +74,9 @@ class Opener(NamedTuple):
     body_offset: int
     """Offset of the sealed body from the end of the header."""
     sender: NodeId
-    """Id of the peer that is treated as the datagram's sender."""
+    """The sender's peer id. For a client with a credential, it differs from the id in the
+    header.
+    """
     claims: Claims | None
     """The sender's permissions, or None if it is unrestricted."""
 

@@ -56,7 +56,7 @@ class StreamReader:
         self._message_bytes_max = message_bytes_max
         self._partial = bytearray()
         self._needed = 0
-        """Number of bytes that `_partial` needs before the next message can be complete."""
+        """Length that `_partial` must reach before parsing is tried again."""
 
     def feed(self, segment: bytes, bodies: list[bytes]) -> None:
         """Add a segment to the stream, and append any completed messages to `bodies`."""

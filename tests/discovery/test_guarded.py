@@ -75,7 +75,7 @@ async def test_failing_targets_call_keeps_last_known_targets() -> None:
     found, logged = guarded(Script([ONE], problem, problem, [ONE, TWO]))
     assert [found.targets() for _ in range(4)] == [(ONE,), (ONE,), (ONE,), (ONE, TWO)]
     assert logged == [
-        ("the discovery plugin failed in targets(): using its last known targets", problem)
+        ("the discovery plugin failed in targets(): using the last known addresses", problem)
     ]
 
 

@@ -102,7 +102,7 @@ async def test_unresolved_name_is_logged_and_retried(
     assert [host for host, _ in discovery.targets()] == ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
     missing, found = caplog.messages
     assert "cannot find an IPv4 address of 's2'" in missing
-    assert "'s2' has an address now" in found
+    assert "'s2' now resolves to an address" in found
     assert missing.startswith("north: ") == server
 
 

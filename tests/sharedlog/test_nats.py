@@ -271,7 +271,7 @@ async def test_read_only_log_needs_no_write_or_create_permission():
             assert (await reader.get("header"), await reader.get("other")) == (b"h", None)
             assert await read_records(reader, 1, 3) == await read_records(log, 1, 3)
         async with opened(guest, "shop", read_only=True) as reader:
-            with pytest.raises(ConfigError, match="allow a reader to publish to"):
+            with pytest.raises(ConfigError, match="allow this user to publish to"):
                 await reader.last_index()
 
 

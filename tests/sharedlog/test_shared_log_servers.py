@@ -370,7 +370,7 @@ async def test_server_detects_that_a_newer_snapshot_lacks_a_revocation():
         service.become({"shop": earlier})
         await cluster.start(unaware)
         await until(lambda: earlier.trimmed > last)
-        with pytest.raises(LogLost, match="snapshot lacks"):
+        with pytest.raises(LogLost, match="missing from the shared log's snapshot"):
             await cluster.start(witness)
         await until(lambda: unaware.failure)
 
@@ -509,7 +509,7 @@ async def test_lost_records_are_detected_even_after_the_log_was_trimmed():
             for _ in range(50):
                 await other.ship({"MUG": 1})
         await until(lambda: log.trimmed > 30)
-        with pytest.raises(LogLost, match="snapshot lacks a command"):
+        with pytest.raises(LogLost, match="missing from the shared log's snapshot"):
             await cluster.start(witness)
         await until(lambda: isinstance(unaware.failure, LogLost))
 
