@@ -232,7 +232,7 @@ async def _announce_until_received(sender: _Party, receiver: _Party, body: bytes
             return
     others = [(data[:20], source) for data, source in receiver.received[:3]]
     raise AssertionError(
-        f"{sender.transport.address} sent {ATTEMPTS} announcements to "
-        f"{list(sender.discovery.targets())}, but none arrived; other datagrams received: "
+        f"none of the {ATTEMPTS} announcements from {sender.transport.address} to "
+        f"{list(sender.discovery.targets())} arrived; the receiver got only these datagrams: "
         f"{others}"
     )

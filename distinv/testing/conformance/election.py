@@ -20,10 +20,7 @@ from distinv.testing.conformance.suite import Suite, growth_of, noise, record_im
 from distinv.testing.simulator.simulation import simulate
 
 TIMEOUT_US = 10 * SECOND
-"""Time limit for a nomination.
-
-An election that relied on the watchdog, which takes 0.6 to 1.2 s, would slow down failover.
-"""
+"""Maximum time that a test waits for a nomination."""
 SETTLE_US = 2 * SECOND
 """Time to let the election settle after a new leader takes over. Older messages may still arrive
 during this time.
@@ -31,10 +28,9 @@ during this time.
 SENDS_PER_HEARTBEAT = 64
 DEADLINES_PER_HEARTBEAT = 10
 ROUND_SENDS_MAX = 200
-"""Message limit for an election in a cluster of seven, when all followers suspect the leader.
+"""Maximum number of messages in an election among seven servers.
 
-The limit is twice the number of messages needed if each pair of servers exchanges one request and
-two replies.
+One request and two replies per pair of servers make 63 messages, so the limit is generous.
 """
 STATE_GROWTH_BYTES_MAX = 20_000
 SEEDS = 10
@@ -194,9 +190,9 @@ class ElectionSuite(Suite):
         net.run(5 * SECOND)
 
     def test_one_that_is_voted_out_in_the_middle_nominates_no_longer_itself(self) -> None:
-        """A server that loses its vote during an election stops nominating itself.
+        """A server that is removed from the voter set during an election stops nominating itself.
 
-        Its campaign would disrupt the remaining voters.
+        Otherwise it would disrupt the remaining voters.
         """
         for after_us in (0, ANSWER_US // 2, ANSWER_US * 3):
             net = self._leaderless(4)
@@ -209,10 +205,7 @@ class ElectionSuite(Suite):
     # --- ending an election -------------------------------------------------------------------
 
     def test_a_leader_ends_it_at_once_where_it_is_heard(self) -> None:
-        """A server stops nominating as soon as it learns of a leader.
-
-        A needless campaign against a working leader costs every server a round trip.
-        """
+        """A server stops nominating candidates as soon as it learns that there is a leader."""
         for count in (1, 2, 5):
             for after_us in (0, 1_000, ANSWER_US + 1):
                 net = ElectionHarness(self.factory, count)
@@ -352,10 +345,7 @@ class ElectionSuite(Suite):
         )
 
     def test_a_message_does_not_start_a_storm(self) -> None:
-        """Stray messages do not cause an endless exchange of replies.
-
-        Replies to replies would circulate forever, and multiply with every lost datagram.
-        """
+        """Stray messages do not cause an endless exchange of replies."""
         random = Random(13)
         real = self._bodies()
         net = ElectionHarness(self.factory, 5)

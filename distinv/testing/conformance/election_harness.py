@@ -43,9 +43,9 @@ class Nomination:
 
 
 class ElectionHarness(Harness[Election, ElectionAction]):
-    """A simulated cluster of voters with the ids 1 to `count`, all alive and idle at time 0.
+    """A simulated cluster of `count` voters, numbered from 1. All voters start alive and idle.
 
-    If `insistent` is true, servers repeat `on_suspect` while there is no leader. Otherwise the
+    If `insistent` is true, `on_suspect` is called repeatedly until there is a leader. Otherwise the
     plugin has to make progress on its own.
     """
 
@@ -171,7 +171,7 @@ class ElectionHarness(Harness[Election, ElectionAction]):
             f"a message body must be bytes, not {body!r}; {self.format_trace()}"
         )
         assert len(body) <= BODY_BYTES_MAX, (
-            f"a message of {len(body)} bytes exceeds {BODY_BYTES_MAX} and may not fit in a "
+            f"the message has {len(body)} bytes, but only {BODY_BYTES_MAX} are sure to fit in a "
             "datagram; " + self.format_trace()
         )
         self.sends.append((self.now, source, action))

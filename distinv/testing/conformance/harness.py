@@ -47,7 +47,7 @@ class Harness(EventQueue, ABC, Generic[MachineT, ActionT]):
         """Validate and execute the actions that the machine of `source` returned from one call."""
 
     def alive(self) -> list[NodeId]:
-        """Return the servers whose deadlines still fire."""
+        """Return the servers that are still running."""
         return list(self.machines)
 
     def call(self, node: int, method: Callable[[MachineT], Iterable[ActionT]]) -> list[ActionT]:

@@ -10,7 +10,7 @@ import pytest
 from distinv.testing.conformance.suite import Suite
 
 DEADLINE_S = 20
-"""Timeout of a test. It allows for a busy machine; normally no step takes even a second."""
+"""Timeout of a test. It is generous, so that tests also pass on a busy machine."""
 ATTEMPT_S = 0.2
 """Time to wait for a datagram before assuming that it was lost and resending it."""
 ATTEMPTS = 50

@@ -18,9 +18,9 @@ TIMEOUT_US = 5 * SECOND
 MESSAGES = 40
 ACTIONS_MAX = 64
 STATE_GROWTH_BYTES_MAX = 200_000
-"""Allowed memory growth.
+"""Limit on the plugin's memory growth while it receives malformed messages.
 
-Malformed messages may fill the plugin's bounded repair buffers, but must use no other memory.
+The limit leaves room for the plugin's repair buffers.
 """
 SEEDS = 10
 
@@ -100,7 +100,9 @@ class MulticastSuite(Suite):
             net.check()
 
     def test_after_a_lost_link_it_goes_on(self) -> None:
-        """Delivery to a peer resumes after a link reset. The core repairs the gap."""
+        """Delivery to a peer resumes after a link reset. The plugin need not resend lost
+        messages.
+        """
         net = MulticastHarness(self.factory, 3)
         net.send_many(5)
         net.run(SECOND)
@@ -113,7 +115,7 @@ class MulticastSuite(Suite):
         net.check_arrived(1, 2, [b"later %d" % number for number in range(5)])
 
     def test_a_peer_that_comes_later_hears_all_from_then_on(self) -> None:
-        """A peer that joins later receives every message sent to it from then on."""
+        """A peer that joins late receives all messages that are sent after it has joined."""
         net = MulticastHarness(self.factory, 4)
         for number in range(6):
             net.send(1, b"to two %d" % number, peers=(2, 3))

@@ -28,7 +28,7 @@ from distinv.testing.conformance.harness import Harness, format_body
 
 LATENCY_US = 300
 GROUP_BODY_BYTES_MAX = 1_100
-"""Space for the multicast body in a group datagram. Larger bodies are dropped."""
+"""Maximum size of a message body in a group datagram. Larger bodies are dropped."""
 
 
 class MulticastHarness(Harness[Multicast, MulticastAction]):
@@ -57,7 +57,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
         """Distinct message bodies that the plugins have sent over the network."""
         self._calls: Counter[int] = Counter()
         self._numbers: dict[tuple[int, bytes], int] = {}
-        """Maps each message to the number of the `on_send` call that first sent the message."""
+        """Sequence number of each message, counted per sender. Acknowledgements use this number."""
         self._links: Counter[tuple[int, int]] = Counter()
         """Number of resets of each link. A reset drops the messages in flight."""
         for number in range(1, count + 1):
@@ -99,9 +99,9 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
     # --- checks -------------------------------------------------------------------------------
 
     def check(self) -> None:
-        """Assert that messages were delivered in order, with gaps only at link resets.
+        """Assert that messages were delivered in order.
 
-        Of the messages sent between two resets, the receiver must have delivered a prefix.
+        Messages may be missing only at the end of the run or just before a link reset.
         """
         for (source, to), delivered in self._delivered.items():
             sent = self._sent.get((source, to), [[]])
@@ -126,8 +126,9 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
             expected = [body for part in sent for body in part]
             delivered = self._delivered.get((source, to), [])
             assert delivered == expected, (
-                f"from {source} to {to}: {len(expected)} messages were sent without faults, but "
-                f"{len(delivered)} were delivered; {self.format_trace()}"
+                f"server {source} sent {len(expected)} messages to server {to}, which delivered "
+                f"{len(delivered)}; expected the same messages in the same order; "
+                f"{self.format_trace()}"
             )
 
     def check_arrived(self, source: int, to: int, bodies: Sequence[bytes]) -> None:
@@ -215,10 +216,7 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
 
 
 def _are_prefixes(delivered: Sequence[bytes], parts: Sequence[Sequence[bytes]]) -> bool:
-    """Return whether `delivered` can be built by joining one prefix of each list in `parts`.
-
-    Duplicate messages can make the end of a prefix ambiguous, so every possible split is tried.
-    """
+    """Return whether `delivered` consists of a prefix of each list in `parts`, in order."""
     reached = {0}
     for part in parts:
         follow = set(reached)

@@ -142,9 +142,9 @@ class SharedLogSuite(LoopSuite):
             assert begins == first, f"follow({first}) started at {begins}"
 
     async def test_calls_go_on_while_deliver_waits(self, log_url: str) -> None:
-        """Other calls work while `deliver` is running, and new records are delivered afterwards.
+        """The `deliver` callback can call other methods of the log without blocking later records.
 
-        A server loads blobs while it follows the log.
+        Servers rely on this to load blobs while they follow the log.
         """
         async with self._open(log_url) as (log, _):
             seen: list[bytes] = []
@@ -165,7 +165,7 @@ class SharedLogSuite(LoopSuite):
     async def test_what_deliver_raises_is_passed_on(self, log_url: str) -> None:
         """`follow()` propagates exceptions from `deliver` unchanged.
 
-        A failure of the server's own disk must not look like a lost connection.
+        Otherwise the server could mistake its own disk error for a lost connection.
         """
         failure = TimeoutError("raised by deliver")
 
@@ -193,9 +193,8 @@ class SharedLogSuite(LoopSuite):
                 await anyio.sleep(0.01)
 
     async def test_trim_removes_only_what_is_below(self, log_url: str) -> None:
-        """`trim()` removes only the records below the given index, and renumbers nothing.
-
-        Servers still need the remaining records, because no snapshot covers them.
+        """`trim()` removes only the records below the given index. The others keep their
+        indexes.
         """
         async with self._open(log_url) as (one, two):
             *_, kept, last = [await one.append(b"x") for _ in range(4)]
@@ -232,7 +231,7 @@ class SharedLogSuite(LoopSuite):
                 tasks.start_soon(put, two, b"two")
             await put(one, b"late")
         assert set(seen) in ({b"one"}, {b"two"}), (
-            f"every writer must see the value that was stored first, but the writers saw {seen}"
+            f"all writers must read the same value (the first one stored), but they read {seen}"
         )
 
     async def test_blobs_are_listed_and_deleted(self, log_url: str) -> None:
@@ -257,10 +256,10 @@ class SharedLogSuite(LoopSuite):
             for end in ("a.b", "a b", "A.b"):
                 log, _ = await stack.enter_async_context(self._open(log_url, stem + end))
                 assert await log.get("mark") is None, (
-                    f"the log whose name ends in {end!r} contains a blob from another log"
+                    f"a new log (name suffix {end!r}) contains a blob from another log"
                 )
                 assert await log.last_index() == 0, (
-                    f"the log whose name ends in {end!r} contains records from another log"
+                    f"a new log (name suffix {end!r}) contains records from another log"
                 )
                 await log.put("mark", b"x")
                 await log.append(b"x")
@@ -275,7 +274,7 @@ class SharedLogSuite(LoopSuite):
             await two.put("header", b"new")
             first = (await read_records(two, 1, await two.append(b"new")))[0]
             assert (first.number, first.payload) == (1, b"new"), (
-                f"the log was destroyed and created again, but its first record is {first}"
+                f"a recreated log must not contain old records, but its first record is {first}"
             )
 
     async def test_warnings_are_lines(self, log_url: str) -> None:

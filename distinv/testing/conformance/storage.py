@@ -53,7 +53,7 @@ from distinv.testing.conformance.storage_fixtures import (
 from distinv.testing.conformance.suite import Suite
 
 LARGE_BYTES = 3 << 20
-"""Size of a large commit. One turn may write several batches of 1 MiB each."""
+"""Size of the data in the test of large commits."""
 FLIPS = 80
 CUTS = 40
 
@@ -183,7 +183,7 @@ class StorageSuite(Suite):
         )
 
     def test_a_large_commit_is_one(self, tmp_path: Path) -> None:
-        """A commit of several megabytes succeeds, because group commits grow with the load."""
+        """A commit of several megabytes succeeds. Busy servers write commits of that size."""
         entries = log_of(*(os.urandom(LARGE_BYTES // 3) for _ in range(3)), b"end")
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, PROMISE, *records_of(entries)])
@@ -191,10 +191,7 @@ class StorageSuite(Suite):
         self._assert_recovers(tmp_path, entries)
 
     def test_what_was_recovered_stays_what_it_was(self, tmp_path: Path) -> None:
-        """The recovered entries are a sequence that later commits do not change.
-
-        The core reads them while the log keeps growing.
-        """
+        """Later commits do not change the sequence of entries that `recover()` returned."""
         old = log_of(b"a", b"b", b"c")
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(old))
@@ -202,8 +199,8 @@ class StorageSuite(Suite):
             entries = recovered.entries
             storage.commit(records_of(log_of(b"d", after=old[-1].position)))
             assert len(entries) == 3, (
-                f"a later commit changed the result of recover(), which now has {len(entries)} "
-                "entries instead of 3"
+                "the list of entries from recover() must not change after a commit, but its "
+                f"length went from 3 to {len(entries)}"
             )
             assert (entries[0], entries[-1]) == (old[0], old[2]), "indexing returned wrong entries"
             assert list(entries[1:]) == old[1:], "slicing returned wrong entries"
@@ -243,7 +240,7 @@ class StorageSuite(Suite):
     def test_a_base_that_is_not_in_the_log_forgets_everything(
         self, tmp_path: Path, what: str
     ) -> None:
-        """A `BaseRecord` that refers to no existing entry discards the whole log.
+        """The whole log is discarded if a `BaseRecord` refers to an entry that is not in the log.
 
         This happens when a server installs a snapshot.
         """
@@ -343,9 +340,9 @@ class StorageSuite(Suite):
     def test_reading_what_is_not_there_is_refused(
         self, tmp_path: Path, first: int, last: int
     ) -> None:
-        """Reading outside the log raises `StorageError` and leaves the storage usable.
+        """Reading entries that are not in the log raises `StorageError`.
 
-        A short result would look like the end of the log.
+        The storage remains usable afterwards.
         """
         entries = log_of(b"a", b"b")
         with self._open(tmp_path) as (storage, _):
@@ -415,10 +412,10 @@ class StorageSuite(Suite):
     def test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing(
         self, tmp_path: Path, what: str
     ) -> None:
-        """An inconsistent commit fails atomically, and the storage rejects all later calls.
+        """An invalid commit writes nothing, and the storage rejects all later calls.
 
-        This keeps a bug in the server from reaching the disk. A failed commit is never retried.
-        Reopening the directory recovers the state from before that commit.
+        This keeps a bug in the server from corrupting the stored data. Reopening the directory
+        recovers the state from before the invalid commit.
         """
         first = log_of(b"a")
         with self._open(tmp_path) as (storage, _):
@@ -468,8 +465,8 @@ class StorageSuite(Suite):
             storage.commit([PROMISE])
         kept = self._recover(tmp_path).promised
         assert kept == BALLOT, (
-            "a promise was lost after a second storage tried to open the locked directory; "
-            f"recovery returned {kept}"
+            "opening the locked directory a second time destroyed the stored promise; recovery "
+            f"returned {kept}"
         )
 
     # --- crashes and corruption ---------------------------------------------------------------
@@ -486,8 +483,8 @@ class StorageSuite(Suite):
         for number, (_, expected) in enumerate(history):
             found = self._recover(tmp_path / f"copy-{number}")
             assert found == expected, (
-                f"a copy of the directory was taken after commit {number}; it should contain "
-                f"{summarize(expected)}, but contains {summarize(found)}"
+                f"a copy of the directory taken after commit {number} contains "
+                f"{summarize(found)}; expected {summarize(expected)}"
             )
 
     @_needs_fork
@@ -507,7 +504,8 @@ class StorageSuite(Suite):
         count = len(found.entries)
         assert found.node == IDENTITY.node, "the identity record was lost"
         assert count in (2 * last, 2 * last + 2), (
-            f"{last} commits of two entries were acknowledged, but {count} entries were recovered"
+            f"{last} commits were acknowledged, each with two entries, but {count} entries were "
+            "recovered"
         )
         assert found.promised.term == count // 2, "a partial commit was recovered"
         with self._open(tmp_path) as (storage, recovered):

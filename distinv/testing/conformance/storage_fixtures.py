@@ -223,7 +223,10 @@ def copy_live(directory: Path, copy: Path) -> None:
 
 
 def written_blocks(path: Path) -> Iterator[tuple[Path, int, int]]:
-    """Yield (path, offset, length) of each non-zero block and of the first all-zero block."""
+    """Yield (path, offset, length) for each block of the file that contains data.
+
+    The first block of zeros is included too.
+    """
     node = next(parent for parent in path.parents if parent.name == "node")
     data = path.read_bytes()
     blank = False
@@ -245,8 +248,8 @@ def flip_bit(path: Path, at: int, bit: int) -> None:
 def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> int:
     """Run `work` in a child process, and kill the child after `count` steps.
 
-    Return the number of the last step that the child completed. The child never gets to close its
-    storage, because it blocks if the kill signal is late.
+    Return the number of the last completed step. The child is always killed before it can close its
+    storage.
     """
     reading, writing = os.pipe()
     with warnings.catch_warnings():

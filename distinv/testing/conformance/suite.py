@@ -13,7 +13,7 @@ from types import BuiltinFunctionType, FrameType, FunctionType, ModuleType
 from typing import Any, Self
 
 NOISE_BYTES = (0, 1, 2, 7, 64, 1_000, 10_000)
-"""Lengths of the garbage messages. A real message can easily be 10 kB."""
+"""Lengths of the garbage messages, in bytes."""
 
 _IMPURE_MODULES = frozenset(
     {"time", "posix", "nt", "_socket", "select", "_io", "_thread", "_asyncio"}

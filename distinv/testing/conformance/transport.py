@@ -137,9 +137,9 @@ class TransportSuite(LoopSuite):
                 assert found == [meant], f"{each.address} received {found}, expected {meant!r}"
 
     async def test_a_burst_is_received_in_batches_of_bounded_size(self) -> None:
-        """`receive()` returns batches of bounded size, because a long turn delays all other work.
+        """`receive()` limits the size of each batch, so that a burst cannot stall the server.
 
-        Datagrams may be lost, but none may appear that was not sent.
+        The test tolerates lost datagrams, but every received datagram must have been sent.
         """
         count = 4 * BATCH
         sent = [b"%d" % number for number in range(count)]
@@ -178,7 +178,7 @@ class TransportSuite(LoopSuite):
     async def test_what_cannot_be_sent_is_lost_and_nothing_is_raised(self, target: Address) -> None:
         """`send()` silently drops undeliverable datagrams.
 
-        One call serves many peers in the middle of a turn, so a bad address must not abort it.
+        One bad address must not prevent the other datagrams in the same call from being sent.
         """
         async with self._open(2) as (one, two):
             one.send([(target, b"to nobody"), (two.address, b"after that")])
@@ -250,7 +250,7 @@ class TransportSuite(LoopSuite):
     # --- probing ------------------------------------------------------------------------------
 
     async def test_a_probe_never_takes_the_living_for_dead(self) -> None:
-        """`probe()` never reports a live peer as gone, which would cause a needless election."""
+        """`probe()` never reports a live peer as gone. A false report would cause an election."""
         async with self._open(2) as (one, two):
             for _ in range(3):
                 with anyio.fail_after(DEADLINE_S):

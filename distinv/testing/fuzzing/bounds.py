@@ -14,7 +14,7 @@ from distinv.wire.endpoint import Endpoint
 SLACK = 64
 """Number of entries by which a table may temporarily exceed its limit.
 
-One batch of datagrams can add this many entries before the next turn enforces the limit.
+Limits are enforced only once per turn, so a table can overshoot between turns.
 """
 
 

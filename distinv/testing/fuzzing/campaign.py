@@ -281,8 +281,8 @@ def _print_report(total: Report, grown: int, seconds: float, next_seed: int, as_
     print(f"{'':<10} slowest {total.slowest_us:,} µs ({total.slowest})")
     kept = ", ".join(f"{name} {size}" for name, size in total.sizes.items() if size)
     print(
-        f"{'':<10} peak {total.peak_bytes >> 20} MiB, up {grown >> 20} MiB since the first seed; "
-        f"next seed {next_seed}" + (f"; peak table sizes: {kept}" if kept else ""),
+        f"{'':<10} peak memory {total.peak_bytes >> 20} MiB (grew by {grown >> 20} MiB after the "
+        f"first seed); next seed {next_seed}" + (f"; peak table sizes: {kept}" if kept else ""),
         flush=True,
     )
 

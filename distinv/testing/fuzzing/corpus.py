@@ -104,7 +104,7 @@ def _grow_and_shrink(net: VirtualNetwork, client: Client, election: str) -> None
 
 
 def captured_seal() -> Seal:
-    """Return the seal that decrypts the datagrams of `captured(True)`."""
+    """Return the `Seal` that decrypts the encrypted sample datagrams."""
     return seal_for(tight_network(1, sealed=True).key, server=True)
 
 
@@ -116,9 +116,10 @@ _INITIAL_STEPS: tuple[Operation, ...] = (
     ("set_thresholds", {"sku": "apple", "reorder_point": 50}),
     ("reserve", {"lines": {"apple": 2, "bolt": 1}, "ttl": 0.2, "reference": "cart-1"}),
 )
-"""Fixed initial commands.
+"""Fixed commands that run before the random commands.
 
-The random commands that follow avoid "apple" and the main location, because tests rely on those.
+Tests rely on the stock of "apple" and on the main location, so the random commands do not touch
+either.
 """
 
 

@@ -166,7 +166,7 @@ def _stream(data: bytes) -> None:
         assert stop == sum(len(body) + 4 for body in whole)
     finally:
         assert whole == bodies, (
-            "the stream yields different messages when it arrives in chunks of another size"
+            "changing the chunk size changed the messages that were decoded from the stream"
         )
 
 
@@ -260,7 +260,7 @@ def _make_multicast(seed: int) -> Fuzz:
 
 
 class _Group:
-    """A `group` multicast that sends its own messages while two malicious peers send it input."""
+    """A running `group` multicast plugin that receives input from two malicious peers."""
 
     def __init__(self, seed: int) -> None:
         config = tight()
@@ -301,7 +301,7 @@ def _make_group(seed: int) -> Fuzz:
 
 
 class _WatchReader:
-    """Decodes the result of a history query, as a watch that starts from the beginning would."""
+    """Decodes the result of a history query in the same way as a new watch."""
 
     def value(self, answer: bytes) -> list[object]:
         watch = Watch(after=0)

@@ -22,7 +22,7 @@ from distinv.testing.fuzzing.target import Fuzz, Target
 
 CPU_SECONDS = 2
 MEMORY_BYTES = 512 << 20
-"""Limits per input. The subprocess that loads workbooks has its own limits."""
+"""Memory limit per input. Workbooks are loaded in a subprocess, which has its own limits."""
 
 _KINDS = ("set", "receive", "adjust", "orders", "items")
 _OPTIONS: tuple[dict[str, Any], ...] = (

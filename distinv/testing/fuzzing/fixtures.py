@@ -85,7 +85,7 @@ class Intruder(EndpointHost):
         super().__init__(net, address, net.endpoint(node or net.new_id(), **options))
 
     def greet(self, node: NodeId, address: Address) -> bool:
-        """Complete the handshake, so that forged datagrams pass the freshness check."""
+        """Complete the handshake, so that the server does not drop forged datagrams as stale."""
         for _ in range(8):
             self.endpoint.connect(node, address, self.network.now)
             self.wake()
@@ -95,5 +95,5 @@ class Intruder(EndpointHost):
         return False
 
     def forge(self, boot: int, chunks: bytes) -> bytes:
-        """Return a correctly framed and sealed datagram for the process with the given boot id."""
+        """Wrap `chunks` in a valid datagram. `boot` is the boot id of the receiver."""
         return self.endpoint._datagram(boot, chunks)

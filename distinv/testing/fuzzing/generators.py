@@ -89,7 +89,7 @@ class MessageGenerator:
         return Position(self.number(), self.ballot(), self._random.randbytes(16))
 
     def entry(self) -> Entry:
-        """Return an entry that is correctly chained to a generated position."""
+        """Return a log entry with a valid hash, at a random position."""
         return make_entry(
             self.position(),
             self.ballot(),

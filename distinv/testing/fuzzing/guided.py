@@ -56,9 +56,10 @@ def run(atheris: Any, name: str, datagrams: int, seed: int, directory: Path) -> 
     examples = [guided.fuzz.generate() for _ in range(EXAMPLES)]
 
     def mutate(data: bytes, size_max: int, number: int) -> bytes:
-        """Mutate the input either as raw bytes or, half of the time, as a MessagePack structure.
+        """Mutate the input, half of the time as raw bytes and otherwise as MessagePack.
 
-        A structural mutation skips up to two leading bytes, which some targets use as selectors.
+        Some targets use the first one or two bytes to select an option, so a MessagePack mutation
+        may skip those bytes.
         """
         if number % 2:
             return bytes(atheris.Mutate(data, size_max))

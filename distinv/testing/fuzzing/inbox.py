@@ -1,9 +1,10 @@
 """Fuzz targets that send datagrams through a server's complete receive path.
 
-The *outsider* has no key and sends mutated copies of captured datagrams. If the cluster has no key
-either, their checksums are valid. The *insider* has the key and has completed the handshake. Its
-datagrams are correctly framed, encrypted and fresh, but contain messages that no real server or
-client would send.
+The *outsider* does not have the cluster key. It sends mutated copies of captured datagrams. In a
+cluster without a key, these copies have valid checksums.
+
+The *insider* has the key and has completed the handshake. Its datagrams are valid, but they contain
+messages that no real server or client would send.
 """
 
 from __future__ import annotations
@@ -169,10 +170,7 @@ class Outsider(ServerFuzz):
         self._seal = seal_for(self.net.key, server=True)
 
     def _for_victim(self, datagrams: list[bytes]) -> list[bytes]:
-        """Return the datagrams that the server under test would accept.
-
-        If several datagrams have the same length and sender, only the latest is returned.
-        """
+        """Return the datagrams that the server under test would accept, without near-duplicates."""
         boots = (0, self.victim.engine.endpoint.boot)
         kept = {
             (len(data), parse_header_untrusted(data).sender): data
@@ -464,11 +462,10 @@ class Insider(ServerFuzz):
         return self.take(intruder.forge(boot, chunks), intruder.address)
 
     def check(self) -> None:
-        """Stop the malicious peers, restart the voter that one of them replaced, and test for
-        recovery.
+        """Stop the malicious peers, restart the real voter, and check whether the cluster recovers.
 
-        A peer that has the cluster key can always disrupt a cluster. A cluster that does not
-        recover is therefore counted, but is not reported as a failure.
+        A failure to recover is counted but is not an error, because a peer with the cluster key can
+        always disrupt a cluster.
         """
         super().check()
         if self._replaced is not None:
@@ -486,7 +483,7 @@ class Insider(ServerFuzz):
 
 
 class Holder(Insider):
-    """Two credential holders that send server-only messages, which must have no effect."""
+    """Sends server-only messages from two clients with credentials. The server must ignore them."""
 
     def _set_up(self) -> None:
         super()._set_up()

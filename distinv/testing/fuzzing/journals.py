@@ -121,10 +121,10 @@ def _writes(data: bytes) -> Iterator[tuple[int, StoredWrite, bytes]]:
 
 
 class Journals(Fuzz):
-    """Scans a journal in which one segment is replaced by the input.
+    """Replaces one segment of a journal with the input, then scans the journal.
 
-    The input's first byte selects the segment. If its highest bit is set, all later segments are
-    removed.
+    The first byte of the input selects the segment. If that byte is 128 or more, all later segments
+    are removed.
     """
 
     def __init__(self, seed: int) -> None:
@@ -152,7 +152,7 @@ class Journals(Fuzz):
         return data[:at] + crc32(content).to_bytes(4, "big") + content + data[at + SECTOR_BYTES :]
 
     def _mutate_record(self, data: bytes) -> bytes:
-        """End the segment with a write that has a mutated record but valid checksums."""
+        """Mutate one record, recompute the checksums, and drop all later writes."""
         mutator = self._mutator
         writes = list(_writes(data))
         if not writes:

@@ -134,7 +134,7 @@ def _values(random: Random) -> Iterable[Any]:
 
 
 def forged(data: bytes, change: Callable[[sqlite3.Connection], None], **state: Any) -> bytes:
-    """Return the store with `change` applied and its digest recomputed to match."""
+    """Apply `change` to the store, recompute the digest, and return the new file contents."""
     with closing(opened(data)) as database:
         change(database)
         try:
@@ -202,7 +202,7 @@ def _recompute_reserved(database: sqlite3.Connection) -> None:
 
 
 def _recompute_state(database: sqlite3.Connection, others: dict[str, Any]) -> None:
-    """Recompute the store's summary row from its tables. Values in `others` override the result."""
+    """Recompute the store's summary row from the tables. `others` overrides individual fields."""
     total = sum(
         contribution(label, *row)
         for table, label in _COUNTED.items()

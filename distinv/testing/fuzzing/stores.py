@@ -3,9 +3,9 @@
 Applying a command must never raise an exception. The command is already in the log, so the
 exception would stop every server, and would do so again after each restart.
 
-There is one deliberate exception. A server stops at a command that may come from a later release,
-because newer servers might apply that command. A leader that runs this release never appends such a
-command.
+Commands from a later release are the only special case. A server deliberately stops at such a
+command, because skipping it would make the server diverge from newer servers. A leader that runs
+this release never appends such a command.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class Store:
 
 
 class _Commands(Decoding):
-    """Decodes commands, and applies them even if they are invalid, as the log would."""
+    """Decodes commands and applies them to a store, including the invalid ones."""
 
     def __init__(self, seed: int) -> None:
         self.store = Store(seed)

@@ -53,8 +53,8 @@ class Target:
     stateful: bool = False
     """Whether the target is stateful, in which case a reproducer needs all earlier inputs."""
     cost: int = 1
-    """Relative cost of running one input. When all targets are fuzzed together, this target's
-    number of inputs is divided by its cost.
+    """Relative cost of one input. In a run of all targets, costlier targets get proportionally
+    fewer inputs.
     """
 
 

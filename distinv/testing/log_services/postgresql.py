@@ -59,8 +59,7 @@ class PostgresqlService(LogService):
     async def kill_leader(self) -> None:
         """Kill the primary with SIGKILL, and promote the standby that has received the most WAL.
 
-        Promotion is safe only if both standbys can be compared, so stopped nodes are restarted
-        first.
+        Stopped nodes are restarted first, so that both standbys can report their WAL position.
         """
         if len(self._running) < len(self._nodes):
             await self.heal()

@@ -161,8 +161,8 @@ class LogService(ABC):
     def _take_port(self) -> int:
         """Reserve and return a free TCP port.
 
-        The port is reserved by binding the UDP port with the same number. Other services and
-        `ReservedPorts` then skip that number.
+        As a lock, this method binds the UDP port with the same number. Other services and
+        `ReservedPorts` skip a port number if its UDP port is in use.
         """
         for _ in PORTS:
             port = secrets.choice(PORTS)

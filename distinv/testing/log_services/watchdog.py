@@ -1,8 +1,9 @@
-"""A script that kills a service's processes and removes its directory when its parent exits.
+"""A script that cleans up a log service after the parent process has exited.
 
-Each line on stdin lists the service's current process ids, and the script cleans up at end of file.
-A parent-death signal is not enough, because the paused children of a paused PostgreSQL server would
-never exit. The script imports only the standard library, so that it starts quickly.
+The parent writes the service's current process ids to stdin, one list per line. When stdin closes,
+the script kills those processes and removes the service's directory. A parent-death signal would
+not be enough, because it would leave paused PostgreSQL child processes behind. The script imports
+only the standard library, so that it starts quickly.
 """
 
 from __future__ import annotations
@@ -32,9 +33,9 @@ def is_alive(pid: int) -> bool:
 
 
 def family(pid: int) -> list[int]:
-    """Return the pids of a process's children and of the process itself.
+    """Return the pids of a process and its children.
 
-    A process group cannot be used for this, because PostgreSQL's children leave their parent's
+    This function scans /proc, because PostgreSQL's children do not stay in their parent's process
     group.
     """
     all_pids = (int(name) for name in os.listdir("/proc") if name.isdigit())

@@ -279,7 +279,7 @@ class _Campaign:
         )
 
     async def _torture(self, nemesis: Nemesis, log_faults: LogFaults | None) -> None:
-        """Run all fault schedules concurrently until the duration and leader kills are reached."""
+        """Inject faults until the time is up and enough leaders have been killed."""
         settings = self._settings
         kinds = self._permitted()
         hurry = kinds == (Kind.LEADER_KILL,)
@@ -308,8 +308,8 @@ class _Campaign:
         elif self._settings.servers < Limits().voters_min:
             impossible += _NEED_OTHERS
             reason = (
-                "the cluster is so small that it has a single voter, which may be the only "
-                "server with all the data"
+                "a cluster of this size has only one voter, so the fault could destroy the only "
+                "complete copy of the data"
             )
             self._outcome.left_out |= dict.fromkeys(_NEED_OTHERS, reason)
         return tuple(kind for kind in self._settings.kinds if kind not in impossible)

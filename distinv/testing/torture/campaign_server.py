@@ -49,9 +49,7 @@ def program_with(bug: str = "", *, twice: bool = False) -> Sequence[str]:
 
 
 def _repeat_records() -> None:
-    """Patch the log worker so that it appends a recent record again before about every fifth new
-    record.
-    """
+    """Patch the log worker to append a duplicate of a recent record in about 20% of appends."""
     append = LogWorker._append
     earlier: deque[bytes] = deque(maxlen=20)
 

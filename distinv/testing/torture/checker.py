@@ -215,7 +215,7 @@ class _Checker:
                     break
             if call.seq < call.arguments.get("min_seq", 0):
                 self._report(
-                    "read", "the read returned data from before the requested min_seq", call
+                    "read", "the read returned data that is older than the requested min_seq", call
                 )
 
     # --- order ----------------------------------------------------------------------------------
@@ -233,16 +233,16 @@ class _Checker:
             if floor is not None and seq < floor.seq + least:
                 kind = "read" if not least else "order"
                 text = (
-                    f"the call returned seq {seq}, although another call had already returned "
-                    f"seq {floor.seq} before this call began"
+                    f"the call returned seq {seq}, but an earlier call had already returned seq "
+                    f"{floor.seq}"
                 )
                 self._report(kind, text, call, floor.call)
 
     def _beginnings(self) -> Iterator[tuple[int, int, int, Call]]:
         """Yield (start time, seq, margin, call) for each command and each linearizable read.
 
-        The call's seq must be at least `margin` higher than every seq seen before the call began.
-        The margin is 1 for a command and 0 for a read.
+        The margin is 1 for a command, which must get a new seq. It is 0 for a read, which may
+        return the latest seq again.
         """
         for placement in self.evidence.placed.values():
             yield placement.begun, placement.seq, 1, placement.call
@@ -284,8 +284,8 @@ class _Checker:
         if len(holes) > len(unplaced):
             some = ", ".join(map(str, holes[:10]))
             text = (
-                f"no known command accounts for {len(holes)} seqs ({some}); commands with an "
-                f"unknown outcome can explain at most {len(unplaced)} of them"
+                f"{len(holes)} seqs belong to no known command ({some}), but only "
+                f"{len(unplaced)} commands have an unknown outcome"
             )
             self._report("gap", text)
 

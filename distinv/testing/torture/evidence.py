@@ -39,13 +39,13 @@ class Placement:
 
     seq: int
     call: Call
-    """The client call that holds the operation and arguments of the command."""
+    """The client call that sent the command."""
     accepted: bool
     begun: int
     """The earliest time at which the command can have been sent."""
     line: int | None
-    """Position in the history of the call that was executed, or None if several attempts could have
-    been.
+    """Position of the executed call in the history. None if it is unclear which attempt was
+    executed.
     """
 
 
@@ -79,15 +79,12 @@ class Evidence:
     placed: dict[int, Placement] = field(factory=dict)
     observations: list[Observation] = field(factory=list)
     unplaced: list[Call] = field(factory=list)
-    """Commands whose seq is unknown, because they were either rejected or never executed.
+    """Commands that may have been rejected or may never have run.
 
-    Each of these commands may explain one missing seq.
+    A rejected command uses up a seq, so each of these commands may explain one missing seq.
     """
     never: dict[str, Call] = field(factory=dict)
-    """Commands that definitely had no effect.
-
-    Maps each command's reference to the call that reported this outcome.
-    """
+    """Calls whose commands definitely had no effect, keyed by the command's reference."""
     ledger: Ledger = field(factory=Ledger)
     problems: list[Problem] = field(factory=list)
 
@@ -167,7 +164,9 @@ class _Collector:
             ledger.rows.setdefault(seq, []).append((sku, location, delta, on_hand, kind))
             known = ledger.references.setdefault(seq, reference)
             if known != reference:
-                self._report("ledger", f"seq {seq} has two references", call)
+                self._report(
+                    "ledger", f"the ledger has two different references for seq {seq}", call
+                )
         ledger.is_complete = call.answer.get("next") is None
 
     # --- commands -------------------------------------------------------------------------------
@@ -207,7 +206,7 @@ class _Collector:
             self._place(Placement(resolved.seq, answered, accepted, call.start, at))
 
     def _read_attempts(self, attempts: list[_Line]) -> None:
-        """Process the attempts that share one idempotency key, excluding rejected attempts."""
+        """Process all attempts that used the same idempotency key and were not rejected."""
         key, reference = attempts[0][1].key, attempts[0][1].reference
         done = [call for _, call in attempts if call.outcome == "accepted"]
         resolved = self._resolved.get(key)

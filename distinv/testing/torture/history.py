@@ -52,7 +52,9 @@ class Call(msgspec.Struct, frozen=True):
     """
 
     client: str
-    """Name of the client. A client's commands take effect in the order of their lines."""
+    """Name of the client. Each client's commands take effect in the order in which the history
+    lists them.
+    """
     start: int
     end: int | None
     """Time of the response, or None if the caller received none."""
@@ -97,7 +99,7 @@ _ROWS: dict[str, tuple[str, Any]] = {
     "ledger": ("entries", list[tuple[int, str, str, int, int, str, str]]),
     "servers": ("servers", list[_Server]),
 }
-"""The response field that holds the rows, and its type, for each query operation."""
+"""Maps each query operation to the name and type of the response field that contains the rows."""
 
 
 class _Named(msgspec.Struct, kw_only=True):

@@ -47,9 +47,7 @@ class Members:
 
     @property
     def unfinished(self) -> tuple[ServerProcess, ...]:
-        """The servers that were interrupted while leaving or restarting. `finish` completes those
-        steps.
-        """
+        """The servers whose departure or restart was interrupted. Call `finish` to complete it."""
         leaving = () if self._leaving is None else (self._leaving[0],)
         return leaving if self._stopping is None else (*leaving, self._stopping)
 
@@ -72,9 +70,9 @@ class Members:
         server.launch()
 
     async def restart(self, server: ServerProcess) -> None:
-        """Restart a server gracefully, and wait until it has caught up.
+        """Restart a server gracefully, and wait until it has caught up with the leader.
 
-        The target is the index that the leader had applied before the restart.
+        Entries that the leader applies after the restart has begun are not waited for.
         """
         await server.wait_ready()  # The server does not handle signals until it is ready.
         applied = (await self._leader()).applied

@@ -25,13 +25,10 @@ from distinv.testing.torture.recorder import Recorder, now_us
 
 _POLL_S = 0.02
 _DISK_S = 10.0
-"""Time to wait for a server to stop once its disk is full.
-
-A server that tries to write stops much sooner.
-"""
+"""Maximum time to wait for a server to stop after its disk has been filled."""
 _STOPPING_S = 2.0
-"""Time to wait for a server to exit, in case it ran out of disk space just before space was
-freed.
+"""Time to wait for a late crash after the disk is freed. The server may already be shutting
+down.
 """
 _READY_S = 60.0
 _FATAL_ERROR_STATUS = 3
@@ -41,7 +38,7 @@ _FULL = ("No space left on device", "disk is full")
 _SNAPSHOT = "continuing from a snapshot"
 """Text that a server logs after installing a snapshot."""
 _LOG_CHARS = 1_000
-"""Number of characters at the end of a server's log file to search for the last error."""
+"""The search for a server's last error covers this many characters at the end of its log file."""
 
 
 class Nemesis:
@@ -64,7 +61,7 @@ class Nemesis:
         self._members = Members(servers)
         self._held: dict[str, None] = {}
         self._calm = False
-        """Whether leaders are temporarily not being killed, so that a voter change can finish."""
+        """Whether leader kills are paused so that a voter change can finish."""
         self.counts: Counter[str] = Counter()
         """Number of injected faults by kind, plus totals such as "server_kills"."""
         self._handlers: dict[Kind, Callable[[Fault], Awaitable[None]]] = {
@@ -231,7 +228,7 @@ class Nemesis:
             self._calm = False
 
     async def _wait_ready(self, *servers: ServerProcess) -> None:
-        """Wait until the servers know a leader, ignoring any that are killed again meanwhile.
+        """Wait until each server knows the leader. Skip servers that another fault has stopped.
 
         Raises ServerFailed on timeout.
         """
@@ -342,10 +339,10 @@ class Nemesis:
     # --- victim selection -------------------------------------------------------------------------
 
     async def _victim(self, fault: Fault) -> ServerProcess | None:
-        """Return the server that the fault should hit, or None if no server is available.
+        """Return the server to inject the fault into, or None if no server is available.
 
-        This is the leader if the fault targets it, and otherwise the first available server in
-        `fault.order`.
+        If `fault.at_leader` is set, return the leader. Otherwise return the first available server
+        in `fault.order`.
         """
         if fault.at_leader:
             return await self._leader()

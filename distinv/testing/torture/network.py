@@ -36,7 +36,9 @@ class NetworkFaults(Protocol):
         ...
 
     def cut_clients(self, servers: Sequence[int]) -> None:
-        """Block traffic from the clients to these servers, and possibly the reverse direction."""
+        """Block traffic from the clients to these servers. Traffic to the clients may be blocked
+        too.
+        """
         ...
 
     def lose(self, loss: float) -> None:
@@ -52,8 +54,8 @@ class TransportFaults:
     """Network faults that are injected in the transports of the servers and clients."""
 
     def __init__(self, servers: ServerProcesses, clients: Cuts) -> None:
-        """Prepare to inject faults into `servers`. `clients` lists the addresses that the clients
-        cannot reach.
+        """Prepare to inject faults into `servers`. `clients` is used to block the clients'
+        traffic.
         """
         self._processes = servers
         self._clients = clients
@@ -63,8 +65,8 @@ class TransportFaults:
         return self._processes.servers
 
     def partition(self, side: Sequence[int]) -> None:
-        """Partition the servers into two groups. The smaller group's broadcast beacons are blocked
-        too.
+        """Partition the servers into two groups, and block broadcasts from the servers in
+        `side`.
         """
         for number, server in enumerate(self._servers):
             others = [

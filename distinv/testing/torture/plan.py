@@ -66,14 +66,16 @@ _USUAL = (
     *(Kind.PARTITION, Kind.PAUSE, Kind.ISOLATION, Kind.ONE_WAY),
     *(Kind.PARTITION, Kind.PAUSE, Kind.CLIENTS),
 )
-"""The common faults. Each round injects all of them in random order, then two rare faults."""
+"""The common faults. A round consists of all common faults in random order, followed by two rare
+faults.
+"""
 _RARE = (
     *(Kind.DISK_LOST, Kind.LEAVE, Kind.ROLLING),
     *(Kind.DISK_FULL, Kind.RESTART, Kind.KILL, Kind.LOSS),
 )
 _RARE_PER_ROUND = 2
 _UNTIMED = (Kind.DISK_LOST, Kind.LEAVE, Kind.ROLLING, Kind.DISK_FULL, Kind.RESTART)
-"""Faults that run to completion instead of having a planned duration."""
+"""Faults that have no planned duration. Each takes as long as it needs."""
 WAYS = ("mute", "deaf", "pair")
 """One-way partitions: a server cannot send, cannot receive, or cannot reach one peer."""
 
@@ -93,11 +95,11 @@ class Fault:
     numbers.
     """
     side: int
-    """Number of servers that a partition cuts off from the majority or from the clients."""
+    """Number of servers that a partition cuts off."""
     way: str
     loss: float
-    """Probability that a datagram is lost, and also that it is delayed. Duplicates are ten times
-    rarer.
+    """Probability of losing a datagram. Delays are equally likely, and duplicates are a tenth as
+    likely.
     """
 
 

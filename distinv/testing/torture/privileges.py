@@ -20,7 +20,9 @@ _COMMAND_S = 10.0
 
 
 class NotPermitted(DistinvError):
-    """This machine or user cannot perform an operation, which is skipped rather than failed."""
+    """The machine or user is not allowed to perform an operation. The campaign skips the
+    operation.
+    """
 
     code = "not_permitted"
 

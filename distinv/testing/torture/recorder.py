@@ -45,9 +45,7 @@ class Recorder:
     ordered: int = 0
     """Number of responses that assigned a seq to a command."""
     gap_us_max: int = 0
-    """Longest time between two responses that assigned a seq, measured since `start_clock` was
-    called.
-    """
+    """Longest gap between two command responses since `start_clock` was called."""
 
     def start_clock(self) -> None:
         """Start measuring gaps between command responses."""

@@ -49,9 +49,7 @@ class Workload:
     settings: WorkloadSettings
     closing: bool = False
     _settled: dict[str, None] = field(factory=dict)
-    """Idempotency keys of the commands whose outcome does not need to be looked up at the end of
-    the run.
-    """
+    """Idempotency keys of the commands whose outcome is known. The final check skips these keys."""
     _references: int = 0
 
     # --- main workload --------------------------------------------------------------------------
@@ -111,7 +109,9 @@ class Workload:
     # --- customers that crash -------------------------------------------------------------------
 
     async def _customers(self) -> None:
-        """Run a series of clients that each crash during a command with an idempotency key."""
+        """Run one client after another. Each client sends a command with an idempotency key and
+        crashes during the call.
+        """
         random = Random(f"{self.seed} customers")
         number = 0
         while not self.closing:
@@ -176,7 +176,7 @@ class WorkloadFailed(Exception):
 
 
 class _Caller:
-    """A task that makes one call at a time through one of the long-lived clients."""
+    """A task that makes calls one after another, using one of the long-lived clients."""
 
     def __init__(
         self, workload: Workload, tills: list[NamedClient], named: NamedClient, number: int
@@ -224,9 +224,9 @@ class _Caller:
             await self._resolve(str(call.answer["key"]))
 
     async def _resolve(self, key: str) -> None:
-        """Look up the unknown outcome of a command, through this client or a random other client.
+        """Ask the cluster for the outcome of a command, sometimes through a different client.
 
-        Sometimes the lookup is skipped on purpose, so that the final check has to do it.
+        Some lookups are skipped on purpose, which leaves them to the check at the end of the run.
         """
         chance = self._random.random()
         if chance < 0.15:
