@@ -285,6 +285,6 @@ def test_link_reset_drops_messages_in_flight() -> None:
     net.send(1, b"heard")
     net.run(10_000)
     net.check()
-    with pytest.raises(AssertionError, match="2 messages were sent"):
+    with pytest.raises(AssertionError, match="sent 2 messages"):
         net.check_complete()
     assert isinstance(decoder.decode(b"\x93\x01\x05\x07"), Begin)

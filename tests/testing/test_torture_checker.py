@@ -306,8 +306,7 @@ def test_problem_report_lists_the_calls_involved() -> None:
     history = ANOMALIES["a linearizable read is stale"][1](valid_history())
     (problem,) = check(history).problems
     assert problem.text == (
-        "the call returned seq 5, although another call had already returned seq 9 "
-        "before this call began"
+        "the call returned seq 5, but an earlier call had already returned seq 9"
     )
     assert [(each.client, each.seq) for each in problem.calls] == [("shelf", 5), ("desk", 9)]
 
