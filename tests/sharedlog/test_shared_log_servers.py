@@ -240,7 +240,7 @@ async def test_client_can_fulfill_a_reservation_just_made_on_another_server():
         await other.ship({"MUG": 1})
         service.opened[1].lag_s = 0.05
         await other.fulfill(await one.reserve({"MUG": 1}))
-        with pytest.raises(PermissionDenied, match="main only"):
+        with pytest.raises(PermissionDenied, match="only at main"):
             await other.ship({"MUG": 1}, location="elsewhere")
 
 
