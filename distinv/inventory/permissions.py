@@ -50,7 +50,9 @@ def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) 
 
 
 def _wrong_location(claims: Claims, location: str | None, can_be_named: bool) -> str:
-    unknown = "and the command refers to an id or seq that does not exist yet"
+    unknown = (
+        "but the command refers to an id or seq that does not exist yet, so its location is unknown"
+    )
     wrong = unknown if location is None else f"not at {location}"
     hint = "; specify the location" if location == MAIN and can_be_named else ""
     return f"{claims.name} may change stock only at {', '.join(claims.locations)}, {wrong}{hint}"

@@ -99,7 +99,7 @@ def _free_name(data_dir: Path, name: str) -> Path:
 
 
 def put_back_us(data_dir: Path) -> int:
-    """Return when the server last archived its data because of a disk rollback, or 0 if never."""
+    """Return the time when the server last recovered from a disk rollback, or 0 if it never has."""
     latest_ns = 0
     try:
         for name in os.listdir(data_dir):
@@ -127,7 +127,7 @@ def remembered(data_dir: Path) -> tuple[Dissolved, ...]:
 
 
 def _successor_in(folder: Path) -> int:
-    """Return the successor's cluster id, or 0 if the file is missing or unreadable."""
+    """Read the cluster id from an archive's `successor` file. Return 0 if that fails."""
     try:
         return int((folder / _SUCCESSOR).read_text("ascii"), 16) & ((1 << 63) - 1)
     except (OSError, ValueError):

@@ -30,7 +30,7 @@ _POLL_S = 0.02
 class Backlog:
     entries: tuple[Entry, ...] = ()
     warning: str = ""
-    """Warning that explains why some acknowledged commands may be missing, or "" if none are."""
+    """Warning for the user if acknowledged commands may be missing, otherwise ""."""
 
     def apply_to(self, copy: Path) -> None:
         """Apply the entries to a copy of the store. Raises StorageError.
@@ -48,10 +48,10 @@ class Backlog:
 
 
 def read_backlog(data_dir: Path) -> Backlog:
-    """Return the applied log entries that are not yet in the store file.
+    """Return the log entries that the server has applied but not yet saved to the store file.
 
-    Raises StorageError if the entries cannot be read. If the entries are permanently lost, the
-    result contains a warning and no error is raised.
+    Raises StorageError if reading fails but a retry could succeed. If the entries are permanently
+    lost, the result contains a warning instead.
     """
     store = data_dir / STORE_FILE
     running, mark = has_writer(data_dir), read_mark(data_dir)
@@ -67,8 +67,8 @@ def read_backlog(data_dir: Path) -> Backlog:
     reason = f" ({tail.error})" if tail.error else ""
     if marked is None:
         lacking = (
-            f"the server has applied log entry {applied}, but the store ends at entry "
-            f"{state.index}, and the remaining entries cannot be read from the journal{reason}"
+            f"the store ends at log entry {state.index}, but the server has applied up to entry "
+            f"{applied}. The missing entries cannot be read from the journal{reason}"
         )
         if running or isinstance(tail.error, PermissionError):
             raise StorageError(f"{data_dir}: {lacking}. Try again as the user that runs the server")
@@ -80,10 +80,9 @@ def read_backlog(data_dir: Path) -> Backlog:
     warning = ""
     if unknown:
         warning = (
-            f"the last journal entries ({unknown}) are omitted, because this directory does not "
-            "show whether they were committed. Their commands may have been acknowledged to "
-            "clients. If possible, use a running server of this release; otherwise see `distinv "
-            "recover`"
+            f"some entries at the end of the journal ({unknown}) are omitted because they may be "
+            "uncommitted. However, clients may have been told that these commands succeeded. If "
+            "possible, use a running server of this release; otherwise see `distinv recover`"
         )
     elif tail.error:
         warning = f"the journal cannot be read{reason}, so the latest commands may be missing"

@@ -46,7 +46,7 @@ from distinv.storage.files import Files
 _TRIES = 3
 """Maximum number of attempts to copy the store.
 
-An attempt fails if the server installs a snapshot, which happens at most every few minutes.
+An attempt fails if the server installs a snapshot during the copy, which is rare.
 """
 _NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP)
 """Error numbers that mean that hard links are unsupported or forbidden."""
@@ -109,7 +109,10 @@ def _copy(store: Path, path: Path) -> None:
         else:
             if _is_unchanged(store, before):
                 return
-    raise StorageError(f"{store} keeps being replaced by snapshots; try again in a moment")
+    raise StorageError(
+        f"cannot copy {store}: the server installed a new snapshot during every attempt; try "
+        "again in a moment"
+    )
 
 
 def _is_unchanged(store: Path, inode: int) -> bool:

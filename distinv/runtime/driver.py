@@ -54,13 +54,13 @@ T = TypeVar("T")
 Renew = Callable[[ResetReason], Awaitable[Resources]]
 
 _ANSWER_US = 1_000
-"""Time limit for applying entries before replies are sent, so that clients are not held up."""
+"""Maximum time to spend applying log entries before pausing to send replies."""
 _CLOCK_US = 10_000
 """Interval at which a busy server checks whether the wall clock has been changed."""
 _TICK_S = 1.0
 """Interval between `Tick` events and between measurements of free disk space."""
 _FOREVER_US = 3_600 * SECOND
-"""Delay to use when there is no deadline. Code that uses this delay must wake the loop itself."""
+"""Very long delay, used when there is no deadline. The loop then sleeps until it is woken."""
 
 
 def calendar_us() -> int:
@@ -121,9 +121,7 @@ class Driver:
         self._log_worker = None if log is None else LogWorker(log, engine.node, snapshots, self)
         self._tasks: TaskGroup | None = None
         self._status_before: StatusReply | None = None
-        """The last status, which is reported while the engine is being replaced and the loop is
-        paused.
-        """
+        """Cached status, used to answer status requests while the engine is being replaced."""
         self._installing = False
         """Whether a received snapshot is being verified or installed."""
         self._jobs = 0
@@ -149,9 +147,10 @@ class Driver:
     # --- lifecycle ------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Run until `stop` is called or an error occurs, which is stored in `failure`.
+        """Run the server loop until `stop` is called or an error occurs.
 
-        Cancellation does not end the loop, because a leader must first transfer leadership.
+        The error is stored in `failure`. The loop ignores cancellation, so that a leader has time
+        to transfer leadership.
         """
         with anyio.CancelScope(shield=True):
             try:
@@ -376,7 +375,9 @@ class Driver:
             await self._run_blocking(self._storage.close)
             self._process_commits(monotonic_us())
             resources = await self._renew(reason)
-            assert resources.engine is not None, "`renew` must create an engine"
+            assert resources.engine is not None, (
+                "the `renew` callback must return resources that include an engine"
+            )
             self.engine, self._snapshots = resources.engine, resources.snapshots
             self._storage = self._committer(resources.storage)
         self._unflushed, self._flush_at = 0, None
@@ -580,7 +581,7 @@ class Driver:
             await anyio.sleep(_TICK_S)
 
     def _publish(self, turn: Turn, view: tuple[Any, ...]) -> None:
-        """Publish the turn's log messages and leadership changes, and any progress events."""
+        """Notify observers of this turn's log messages, leader changes and progress."""
         node = self.engine.node
         events: list[object] = list(turn.lines)
         if view != self._view:
@@ -605,7 +606,6 @@ def _reset_message(reason: ResetReason) -> str:
             f"cluster {reason.cluster_id:016x} is dissolved; archiving its data and starting over"
         )
     return (
-        "this server's data was rolled back to an earlier state; archiving it as "
-        f"outdated-{reason.node:016x} in the data directory, and rejoining the cluster as a new "
-        "server"
+        "this server's data was rolled back to an earlier state. The server will move the data "
+        f"to the subdirectory outdated-{reason.node:016x} and rejoin the cluster as a new server"
     )

@@ -1,8 +1,7 @@
-"""Run the startup identity check over the server's transport and discovery.
+"""Check at startup that no other running server has the same id.
 
-Unrelated datagrams that arrive during the check are dropped. They were broadcast or meant for an
-earlier run of this server, and will be resent. Transport and discovery errors are ignored here,
-because the driver will hit and report the same error.
+Unrelated datagrams are dropped during the check; their senders will resend them. Transport and
+discovery errors are ignored here, because the driver reports them later.
 """
 
 from __future__ import annotations

@@ -76,9 +76,9 @@ def open_keyring(data_dir: Path, given: bytes, log: Callable[[str], None]) -> Ke
     if own in kept.dropped:
         present = KeySeal(kept.keys[0]).key_print
         log(
-            f"this server was started with the dropped cluster key {own.hex()}, and is using the "
-            f"current key {present.hex()} instead. Update its configuration. To go back to the "
-            f"dropped key, delete {kept.path} on every server"
+            f"this server was started with the dropped cluster key {own.hex()}. It will use the "
+            f"current key {present.hex()} instead. Update the server's configuration. To go back "
+            f"to the dropped key, delete {kept.path} on every server"
         )
     elif given not in kept.keys:
         # Do not save this key, because the next start may use the right key again.

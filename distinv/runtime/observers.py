@@ -51,14 +51,18 @@ class Started:
 
 @frozen
 class Stopped:
-    """The server has stopped. This is always the last event of a server that sent `Started`."""
+    """The server has stopped. No further events follow. Every server that started sends this
+    event.
+    """
 
     failure: Exception | None
 
 
 @frozen
 class LeaderElected:
-    """A leader was elected. Sent once per leadership that this server sees, including its own."""
+    """A leader was elected. Each server reports each new leader once, even if it is the leader
+    itself.
+    """
 
     leader: int
     name: str
@@ -89,7 +93,7 @@ class Tick:
     log: LogStatus | None = None
     """Status of the shared log (`label`, `problem` and `warnings`), or None without one."""
     stalled_us: int = 0
-    """Time that the server has been waiting for a log entry to be committed and applied."""
+    """How long the server has been waiting for the next log entry to be committed and applied."""
     disk: DiskSpace | None = None
     """The `free_bytes` and `total_bytes` of the data directory's file system."""
 

@@ -1,8 +1,8 @@
-"""Ownership of the files that root creates in a data directory.
+"""Fix the ownership of files that root creates in a data directory.
 
-These files must belong to the user that runs the server, or the server cannot open them. systemd
-does not fix their ownership if the `StateDirectory` itself already has the right owner. Errors are
-ignored, because some file systems and containers do not let root change owners.
+The server cannot open these files unless they belong to its user. We cannot rely on systemd, which
+checks only the owner of the `StateDirectory` itself. Errors are ignored, because some file systems
+and containers do not let root change owners.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _SERVER_FILES = re.compile(
 
 
 def inherit_owner(data_dir: Path) -> None:
-    """Make the owner of `data_dir` own the server's files. Other files are not changed."""
+    """Transfer the server's files to the user who owns `data_dir`. Other files are not changed."""
     with suppress(OSError):
         for path in data_dir.iterdir():
             if _SERVER_FILES.fullmatch(path.name):
@@ -27,10 +27,10 @@ def inherit_owner(data_dir: Path) -> None:
 
 
 def give(path: Path, *, like: Path) -> None:
-    """Make the owner of `like` own every file under `path` that root currently owns.
+    """Transfer root's files under `path` to the user who owns `like`.
 
-    Nothing happens unless the process runs as root. Nothing happens either if `like` is a shared
-    directory such as /tmp.
+    This has no effect if the process is not running as root, or if `like` is a shared directory
+    such as /tmp.
     """
     with suppress(OSError):
         owner = like.stat()

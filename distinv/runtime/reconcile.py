@@ -3,10 +3,10 @@
 The store's log position must lie between the start and the end of the journal. The store and the
 journal must also have the same entry at that position.
 
-There is one exception. A server can crash after it installs a snapshot, but before it records the
-journal's new start. The snapshot's header stays on disk until that record is durable, so this case
-can be told apart from a truncated journal. Everything in a snapshot is committed, so the journal
-restarts at the store's position. The server's election promise is preserved.
+There is one exception. If a server crashes just after installing a snapshot, the store can be ahead
+of the journal. The check recognizes this case by the snapshot's header, which is still on disk. A
+snapshot contains only committed entries, so it is safe to restart the journal at the store's
+position. The server's election promise is preserved.
 """
 
 from __future__ import annotations
@@ -66,9 +66,9 @@ def reconcile(
 
 
 def hash_at(recovered: Recovered, index: int) -> bytes | None:
-    """Return the hash of the journal entry at `index`, or None if the journal ends before it.
+    """Return the hash of the journal entry at `index`, or None if the journal is too short.
 
-    `index` must not lie in the compacted part of the journal, except for its last entry.
+    `index` must not be lower than the index of the last compacted entry.
     """
     base = recovered.base
     if base is not None and index == base.position.index:
@@ -82,7 +82,9 @@ def hash_at(recovered: Recovered, index: int) -> bytes | None:
 
 
 def _learn_voters(machine: StateMachine, recovered: Recovered, base: int) -> None:
-    """Copy the voter set from the journal into a store from an earlier version, which lacks it."""
+    """Copy the voter set from the journal if the store has none. Older releases did not store
+    it.
+    """
     if machine.voters is not None:
         return
     for entry in reversed(recovered.entries[: machine.position.index - base]):

@@ -43,7 +43,7 @@ from distinv.storage.scan import scan
 from distinv.storage.segments import segment_numbers, segment_path
 
 _WHOLE = "whole"
-"""Name of the new directory inside the recovery folder, once it is complete and durable."""
+"""The rebuilt data directory gets this name after it has been fully written and synced."""
 _JOURNAL = "journal"
 _NEEDED = (STORE_FILE, f"{STORE_FILE}-wal", HEAD_FILE)
 """Files that recovery needs besides the journal. Archives and outgoing snapshots are not needed."""
@@ -54,7 +54,7 @@ class _Stage(Enum):
 
     NONE = auto()
     EXCHANGING = auto()
-    """The new directory is complete and the old one has been moved, but the swap is unfinished."""
+    """The old directory has been moved away, but the new directory is not in its place yet."""
     EXCHANGED = auto()
     """The swap is done, and only cleanup remains."""
 
@@ -77,7 +77,10 @@ def _stage(data_dir: Path) -> _Stage:
 
 
 def check_not_interrupted(data_dir: Path) -> None:
-    """Raise ConfigError if a recovery is unfinished, because a server would start with no data."""
+    """Raise ConfigError if a recovery is unfinished.
+
+    The data directory is not in place yet, so a server that started now would have no data.
+    """
     data_dir = resolved(data_dir)
     try:
         stage = _stage(data_dir)
@@ -93,8 +96,8 @@ def check_not_interrupted(data_dir: Path) -> None:
 def recover(data_dir: Path) -> BackupInfo:
     """Make a stopped server the first server of a new cluster, keeping all of its data.
 
-    The whole log is kept, including entries not known to be committed, because some may have been
-    acknowledged. Entries that only the lost servers had are lost. The old directory is kept as
+    Even entries that may be uncommitted are kept, because the old leader may have acknowledged them
+    to clients. Entries that never reached this server are lost. The old directory is kept as
     `….before-recovery`. Calling this again resumes an interrupted recovery. Raises StorageError or
     ConfigError.
     """
@@ -146,10 +149,10 @@ def _put_in_place(data_dir: Path) -> None:
 
 
 def _remove_stray_dir(data_dir: Path) -> None:
-    """Remove `data_dir` if it was recreated during the recovery and contains only a lock file.
+    """Remove a stray `data_dir` that was created during the recovery.
 
-    Raises ConfigError if it contains other files, because a server must then have started there
-    without the recovered data.
+    The directory may contain only a lock file. Any other file means that a server was started there
+    too early, and raises ConfigError.
     """
     if not data_dir.exists():
         return

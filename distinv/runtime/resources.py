@@ -63,9 +63,9 @@ class Plan:
 
 
 class KeepsStore:
-    """Mixin that lets an in-memory storage keep the store after its server has stopped.
+    """Mixin for in-memory storages that preserves the store across server restarts.
 
-    A compacted journal cannot be recovered without the store.
+    After compaction, the journal alone is not enough to rebuild the store.
     """
 
     _store: Snapshot | None = None
@@ -78,8 +78,8 @@ class KeepsStore:
         self._store = machine.snapshot_writer(Path())()
 
     def open_store(self, snapshots: Snapshots) -> StateMachine | None:
-        """Install the snapshot that `keep_store` saved, if any, as if another server had sent
-        it.
+        """Restore the store from the snapshot that `keep_store` saved. Return None if there is
+        none.
         """
         if self._store is None:
             return None
@@ -183,10 +183,10 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
 
 
 def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -> AppliedFile:
-    """Open the `applied` file.
+    """Open the file that records the last applied log entry.
 
-    After a server was killed, the file may name a log entry that the store does not contain yet.
-    The file keeps naming that entry if the entry is still in the journal.
+    After a crash, the recorded entry may be ahead of the store. The record is kept if the journal
+    still contains that entry.
     """
     mark, position = read_mark(data_dir), machine.position
     if mark is None or mark.index <= position.index or hash_at(recovered, mark.index) != mark.hash:
@@ -210,8 +210,8 @@ async def archive_and_reopen(plan: Plan, resources: Resources, reason: ResetReas
     if opened.recovered.node is not None:
         opened.close()
         raise StorageError(
-            f"{plan.data_dir} was archived, but the storage still returns the old state, because "
-            "the storage keeps data outside this directory"
+            f"cannot reset the server: the storage keeps data outside {plan.data_dir}, so "
+            "archiving that directory did not clear the old state"
         )
     opened.keyring = resources.keyring
     if opened.inline:

@@ -52,9 +52,8 @@ class BackupInfo:
 
 
 def resolved(data_dir: Path) -> Path:
-    """Resolve `data_dir` to an absolute path.
-
-    The path must have a final component, because sibling directories are named after it.
+    """Resolve `data_dir` to an absolute path. Raises ConfigError for the root directory or a
+    symlink loop.
     """
     try:
         data_dir = data_dir.resolve()
@@ -80,12 +79,12 @@ def store_in(data_dir: Path) -> Path:
     store = data_dir / STORE_FILE
     if is_unfinished(data_dir):
         raise ConfigError(
-            f"a crash interrupted the archiving of a dissolved cluster's data in {data_dir}; "
-            "start the server once to finish the archiving"
+            f"the server crashed while archiving old data in {data_dir}; start the server once "
+            "to finish archiving"
         )
     if is_half_replaced(store):
         raise ConfigError(
-            f"a crash interrupted the replacement of {store} by a snapshot; start the server "
+            f"a snapshot installation in {store} was interrupted by a crash; start the server "
             "once to finish it"
         )
     if not store.is_file():
@@ -202,10 +201,10 @@ def _copy_store(store: Path, target: Path) -> None:
 
 
 def keep_owner(old: Path, made: Path) -> None:
-    """Give the directory `made` the same owner and permissions as the directory `old`.
+    """Copy the owner and permissions of the directory `old` to the directory `made`.
 
-    This is needed because the command often runs as root. A new file never gets wider permissions
-    than the file it replaces, or than the old store file.
+    Otherwise, running the command as root would create files that the server cannot open. Each new
+    file gets at most the permissions of its old version and of the old store file.
     """
     owner, store = old.stat(), old / STORE_FILE
     of_files = store.stat().st_mode if store.exists() else 0o777

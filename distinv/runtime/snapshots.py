@@ -56,9 +56,7 @@ class Snapshots(SnapshotSink, Protocol):
         ...
 
     def continues(self, machine: StateMachine) -> bool:
-        """Return whether the verified snapshot includes the last command that `machine`
-        accepted.
-        """
+        """Return whether the verified snapshot contains the last accepted command of `machine`."""
         ...
 
     def install(self, head: SnapshotHead) -> StateMachine:
@@ -80,11 +78,11 @@ class Snapshots(SnapshotSink, Protocol):
 def replace_store(
     engine: Engine, snapshots: Snapshots, head: SnapshotHead, now: int, *, from_log: bool = False
 ) -> bool:
-    """Install a verified snapshot if the engine can use it, and return whether it was installed.
+    """Install a verified snapshot and return True, or discard an unusable snapshot and return
+    False.
 
-    Otherwise the snapshot is discarded. Set `from_log` if the snapshot comes from a shared log.
-    Such a snapshot must include the store's last command, because a shared log may have lost
-    records.
+    Set `from_log` if the snapshot comes from a shared log. A shared log can lose records, so its
+    snapshot is accepted only if it contains the store's last command.
     """
     if from_log and not snapshots.continues(cast("StateMachine", engine.machine)):
         snapshots.discard()
@@ -183,7 +181,7 @@ class FileSnapshots:
 
 
 def _unlinked(snapshot: Snapshot) -> Snapshot:
-    """Unlink the snapshot's file, so that it disappears on close even if the process is killed."""
+    """Unlink the snapshot's open file, so that a killed process leaves no file behind."""
     if isinstance(snapshot, SnapshotFile):
         snapshot.path.unlink(missing_ok=True)
     return snapshot

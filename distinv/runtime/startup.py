@@ -178,7 +178,7 @@ def _group_of(plan: Plan, transport: Transport) -> Address | None:
 def _join_group(plan: Plan, transport: Transport) -> GroupListener | None:
     """Join the multicast group, or return None if that fails.
 
-    Outside the group, a server receives messages over its links and can still send to the group.
+    A server that cannot join still works, because it receives messages by unicast instead.
     """
     group = _group_of(plan, transport)
     assert isinstance(transport, GroupTransport)
@@ -211,9 +211,9 @@ def _make_identity_check(
     transport: Transport,
     discovery: Discovery,
 ) -> IdentityCheck:
-    """Create the check that no other running server has this server's id.
+    """Create the startup check that detects duplicate server ids.
 
-    Two servers have the same id if one data directory was copied from the other.
+    Copying a data directory produces two servers with the same id.
     """
     temporary_id, temporary_boot = random_id(), random_id()
     return IdentityCheck(

@@ -21,7 +21,7 @@ from distinv.storage.api import Record
 
 _END: tuple[int, Sequence[Record]] = (0, ())
 _POLL_INTERVAL_S = 5.0
-"""Interval between storage health checks, which are empty commits."""
+"""Interval between storage health checks. Each check commits an empty write."""
 
 
 class Commits(Protocol):
@@ -107,7 +107,7 @@ class StorageThread:
 class StorageInline:
     """Runs commits directly on the event loop, for in-memory storage that never blocks.
 
-    No thread is involved, so a virtual clock cannot advance while a commit is in progress.
+    Avoiding a thread keeps a test's virtual clock from advancing in the middle of a commit.
     """
 
     __slots__ = ("_done", "_has_ended", "_storage")
@@ -149,9 +149,9 @@ def _as_failure(error: Exception) -> StorageError:
 
 
 _FAST_COMMIT_S = 0.003
-"""Maximum time to block for a commit. An SSD needs far less, but the CPU may be busy."""
+"""Maximum time that the loop blocks while waiting for a commit. This is generous for an SSD."""
 _NONBLOCKING_WRITES = 10
-"""After a slow commit, the loop submits this many writes without blocking on them."""
+"""Number of writes for which the loop skips its blocking wait after a slow commit."""
 
 
 class CommitSignal:
@@ -159,7 +159,9 @@ class CommitSignal:
 
     def __init__(self) -> None:
         self.outcomes: deque[int | StorageError] = deque()
-        """The write id or the error of each finished commit, in order. Shared by both threads."""
+        """Results of finished commits, in order. Each is a write id or an error. Both threads use
+        this queue.
+        """
         self._near, self._far = socket.socketpair()
         self._near.setblocking(False)
         self._far.setblocking(False)

@@ -38,7 +38,7 @@ class Verified:
     problems: tuple[str, ...]
     """Descriptions of the differences found; empty if the store is consistent."""
     warning: str = ""
-    """Warning that explains why the check may have missed the latest acknowledged commands."""
+    """Warning for the user if the latest commands may not have been checked, otherwise ""."""
 
 
 def verify(path: Path) -> Verified:
@@ -148,6 +148,6 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
             if records.is_source(record, last):
                 return ""
     return (
-        f"{chosen.label} has lost record {number}, although this store has already received that "
-        "record; see `distinv recover`"
+        f"{chosen.label} has lost record {number}, which this store received earlier; see "
+        "`distinv recover`"
     )

@@ -1,7 +1,7 @@
-"""Command execution: atomic, in log order, and at most once per idempotency key.
+"""Execute commands atomically, in log order, and at most once per idempotency key.
 
-`execute` returns the part of an outcome that every server stores. `build_outcome` returns the full
-outcome that one server sends to the client.
+`execute` returns a short outcome, which every server stores. `build_outcome` adds the details for
+the reply to the client.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inve
 
 _encode = msgspec.msgpack.Encoder().encode
 _FEW_LINES = 100
-"""Commands with up to this many lines are too small to exceed the size limits on effects."""
+"""A command with at most this many lines is small enough to skip the size checks."""
 
 
 class Execution:
@@ -64,7 +64,7 @@ class Execution:
         self.seq = seq
         """The last seq that was assigned."""
         self.skipped_to = 0
-        """The last seq that a restore skipped; see `numbering`."""
+        """The highest seq that was skipped after a restore from a backup; see `numbering`."""
         self.time_us = time_us
         """Current log time. The caller updates it before applying an entry."""
         self.protocol = protocol
@@ -158,7 +158,9 @@ class Execution:
         return Accepted(self.seq, self.time_us)
 
     def _look_up(self, key: str, payload: bytes) -> Executed | None:
-        """Return the outcome if the key was already used or the key table is full, else None."""
+        """Check an idempotency key. Return None if the command should run, or else its final
+        outcome.
+        """
         known = self._keys.get(key, self.time_us)
         if known is None:
             full = self._keys.full
@@ -194,11 +196,12 @@ class Execution:
         return with_subjects(whole, transaction.subjects) if transaction.subjects else whole
 
     def emit_pending_signals(self, last: str = "") -> None:
-        """Emit the pending threshold signals of all items whose SKU sorts after `last`.
+        """Emit the pending stock signals for all SKUs after `last`.
 
-        Like expiries, these signals are stored in separate ledger rows after the last command.
-        Under protocol 1, a command emitted signals for only the first thousand items. Each
-        remaining item got its signal when its stock next changed.
+        The signals are stored in their own ledger rows, as expiries are.
+
+        Protocol 1 limited each command to signals for 1,000 items, so other items may still have a
+        signal pending.
         """
         more = True
         while more:

@@ -132,7 +132,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _ENVELOPE_BYTES = 1_000
 """Bytes reserved for everything in a message except the query result. This is an overestimate."""
 _DROPPED_KEYS_MAX = 1_000
-"""Maximum number of dropped keys to remember, enough for nineteen years of weekly rotations."""
+"""Maximum number of dropped cluster keys to remember."""
 _DIGEST_QUERY = encode_query(DigestQuery())
 
 
@@ -154,16 +154,15 @@ class StateMachine:
         self._changed = False
         """Whether an entry was applied since the last flush.
 
-        This does not imply an open transaction. The transaction is delayed until the first write,
-        because SQLite cannot reset its write-ahead log while a transaction is open.
+        A transaction may not be open yet, because it begins only with the first write.
         """
         self._written_ahead = 0
         """Number of rows already written in the open transaction."""
         self._checkpointing = False
         """Whether a checkpoint is running.
 
-        No transaction may stay open during a checkpoint, because SQLite resets the write-ahead log
-        only when a new transaction begins afterwards.
+        A transaction that stayed open during the checkpoint would stop SQLite from resetting the
+        write-ahead log.
         """
         self._changes_checkpointed = 0
         self._digest: Digest | None = None
@@ -188,16 +187,15 @@ class StateMachine:
         database = self._database
         state = read_state(database)
         self.cluster_settings = ClusterSettings(state.protocol, state.limits)
-        """The protocol version and shared limits that the log has set."""
+        """The cluster's protocol version and shared limits, as recorded in the log."""
         limits = self._configured
         if state.protocol > 1:
             limits = with_shared_limits(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
         """The current limits. `ClusterSettings` entries in the log override the shared limits.
 
-        If all limits have their default values, this is the `LIMITS` object itself. Incoming
-        commands are validated with that same object, so the decode cache can compare by identity
-        instead of comparing sixty fields.
+        If all limits have their default values, this is the `LIMITS` object itself, which lets the
+        decode cache use a fast identity check.
         """
         self.position = state.position
         self._voters = (state.voters_index, state.voters_ballot, state.voters)
@@ -208,7 +206,7 @@ class StateMachine:
         self.dropped_keys = state.dropped_keys
         self._keys_recorded_from = state.keys_recorded_from
         self._marked_protocol = state.protocol
-        """The protocol version for which the file's schema version was last set."""
+        """The protocol version that corresponds to the file's current schema version."""
         self._keys = KeyTable(self._tables, limits, state)
         self._execution = Execution(
             self._tables, self._keys, limits, state.seq, state.time_us, state.protocol
@@ -285,7 +283,9 @@ class StateMachine:
         return applied
 
     def _pass_time(self, entry: Entry) -> None:
-        """Advance to the entry's time, and expire whatever is due before its commands run."""
+        """Advance the clock to the entry's timestamp, and expire old sessions, keys and
+        reservations.
+        """
         sessions, keys, reservations = self._sessions, self._keys, self._tables.reservations
         execution, time_us = self._execution, entry.time_us
         if time_us and not execution.time_us and entry.ballot != NO_BALLOT:
@@ -361,7 +361,7 @@ class StateMachine:
             self._sessions.close_all(name)
 
     def _apply_voters(self, entry: Entry) -> None:
-        """Apply a voter set entry. Every server ignores an unreadable payload in the same way."""
+        """Apply a log entry that sets the voters. An unreadable entry is ignored."""
         try:
             self._voters = entry.index, entry.ballot, decode_voters(entry.payload)
         except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -398,7 +398,9 @@ class StateMachine:
             self._voters = self.position.index, self.position.ballot, voters
 
     def skip_numbers(self, now_us: int) -> None:
-        """Skip all seqs and ids that the backup's cluster may have issued up to `now_us`."""
+        """After a restore, skip all seqs and ids that the original cluster may have issued by
+        `now_us`.
+        """
         limits = (
             self.cluster_settings.limits
             if self.cluster_settings.protocol > 1
@@ -413,7 +415,7 @@ class StateMachine:
             self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, now_us))
 
     def has_lost(self, seq: int) -> bool:
-        """Return whether a seq belongs to a history that a restore has replaced."""
+        """Return whether `seq` was lost when the cluster was restored from a backup."""
         return numbering.is_lost(self.skips, seq)
 
     def _open_or_close(
@@ -612,12 +614,11 @@ class StateMachine:
         return run
 
     def state_digest(self) -> str:
-        """Return a digest of the state as 32 hex digits, which servers use to compare their states.
+        """Return a digest of the state as 32 hex digits. Servers compare digests to detect
+        divergence.
 
         The digest covers the catalog, levels, sessions, keys and the log position. It omits the
-        voters, for three reasons. Nothing is computed from the voters. The hash of the log position
-        already covers them. Older files and servers do not record them, but still have the same
-        stock.
+        voters, because older servers do not store them and must still compute the same digest.
         """
         with self._guard():
             if self._changed or not self.position.index:
@@ -786,8 +787,8 @@ class StateMachine:
     def _guard(self) -> Iterator[None]:
         """Make the state machine unusable if the `with` block raises an exception.
 
-        After such a failure, the state in memory may differ from the file. Later calls raise the
-        same error, because the first caller may not have reported it.
+        After such a failure, the state in memory may differ from the file. All later calls raise
+        the same error.
         """
         self._check_usable()
         try:
@@ -818,8 +819,7 @@ class StateMachine:
 def _history_start(data: bytes) -> HistoryPosition | None:
     """Return the start position of a history query, or None for any other query.
 
-    The result is cached because many watchers send the same query, and each is checked whenever an
-    entry is applied.
+    The result is cached because waiting queries are rechecked after every log entry.
     """
     try:
         query = decode_query_untrusted(data)

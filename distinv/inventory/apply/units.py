@@ -1,9 +1,8 @@
 """Rules for stored quantities when an item's unit or scale changes.
 
-The unit and scale can change only while the item has no stock, and therefore no open reservation.
-Quantities in the old unit can still exist in three places: a reorder point, an open stocktake, and
-a ledger entry that may be reversed later. Since protocol 3, such quantities are either converted or
-rejected.
+The unit and scale can change only while the item has no stock. Even then, reorder points, open
+stocktakes and ledger entries may still use the old unit. Since protocol 3, the server either
+converts these quantities or rejects the command that would use them.
 """
 
 from __future__ import annotations
@@ -21,15 +20,16 @@ from distinv.inventory.state.cells import ItemCell
 UNITS_SINCE = 3
 """The protocol version that introduced the rules for unit changes."""
 _SCALES = 256
-"""`CountLineRow.measure` stores the scale in its lowest byte."""
+"""Number of values reserved for the scale in `CountLineRow.measure` (the lowest byte)."""
 
 
 def converted_reorder_point(
     transaction: Transaction, item: ItemCell, change: PutItem
 ) -> int | None:
-    """Return the reorder point converted to the new scale, or None if no conversion applies.
+    """Convert the reorder point to the new scale, rounding down. Return None if no conversion is
+    needed.
 
-    Rounding down preserves the meaning: an integer is at most 20.5 exactly when it is at most 20.
+    Stock is always a whole number, so a reorder point of 20.5 behaves the same as 20.
     """
     if item.threshold is None or transaction.protocol < UNITS_SINCE:
         return None

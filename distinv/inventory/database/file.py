@@ -1,8 +1,9 @@
-"""Locking, syncing and replacing a store's file, and sharing it between threads.
+"""Lock, sync and replace a store's file, and share the file between threads.
 
-The design follows from two SQLite rules ("How To Corrupt An SQLite Database File", sections 2.2 and
-4.2). A process that closes *any* descriptor of a file loses all its locks on that file. And SQLite
-replays a write-ahead log into whichever database file has the matching name.
+The design avoids two SQLite pitfalls ("How To Corrupt An SQLite Database File", sections 2.2 and
+4.2). First, closing *any* descriptor of a file releases all of the process's locks on that file.
+Second, SQLite matches a write-ahead log to its database only by file name, so a stale log can
+corrupt a new database.
 """
 
 from __future__ import annotations
@@ -26,9 +27,8 @@ if sys.platform != "win32":
 _ROUNDS = 4
 """Maximum number of passes in one checkpoint.
 
-SQLite resets the write-ahead log only if the whole log has been copied by the time a transaction
-begins. Under load, new commits arrive during the first pass, but hardly any arrive during the
-second or third.
+Each pass copies the commits that arrived during the previous pass. SQLite can reset the write-ahead
+log only when nothing is left to copy.
 """
 _CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 _INSTALL = "-install"
@@ -89,10 +89,10 @@ class StoreFile:
         """The last position known to be durable. It never decreases; guarded by `_syncing`."""
 
     def watch(self) -> None:
-        """Open a file descriptor for detecting later write errors. Raises StorageError.
+        """Open the file descriptor that all later syncs use. Raises StorageError.
 
-        The descriptor stays open until the store is closed. Opening a new descriptor for each sync
-        could miss earlier errors, and closing that descriptor would release SQLite's locks.
+        The descriptor stays open until the store is closed. A short-lived descriptor could miss
+        earlier write errors, and closing it would release SQLite's locks.
         """
         try:
             self._descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
@@ -240,13 +240,12 @@ def _reading(database: sqlite3.Connection) -> Iterator[None]:
 
 
 def replace_store(new: Path, path: str) -> None:
-    """Replace a store's file with the synced file `new`. Requires the lock; raises OSError.
+    """Replace a store's file with `new`, which must already be synced. Raises OSError.
 
-    A crash leaves either the old store or the new one, and never the old write-ahead log next to
-    the new file:
-    - Until `new` is durably renamed to `<path>-install`, the old store is untouched.
-    - After that, the new store is authoritative. The next process to take the lock first completes
-      the replacement with `finish_install`, which can safely be interrupted and repeated.
+    The caller must hold the lock. The replacement is crash-safe. It takes effect once `new` has
+    been durably renamed to `<path>-install`. If the process crashes after that, the next process
+    completes the work with `finish_install`. The old write-ahead log is never left next to the new
+    file.
     """
     target = Path(path + _INSTALL)
     os.replace(new, target)
@@ -257,7 +256,9 @@ def replace_store(new: Path, path: str) -> None:
 
 
 def is_half_replaced(path: Path) -> bool:
-    """Return whether `replace_store` was interrupted. The store may be torn until reopened."""
+    """Return whether `replace_store` was interrupted. If so, the store must be reopened before
+    use.
+    """
     return path.with_name(path.name + _INSTALL).exists()
 
 
@@ -293,9 +294,8 @@ def sync_file(path: Path) -> None:
 def start_writeback(descriptor: int, offset: int, size: int) -> None:
     """Ask the kernel to start writing this range to disk, without waiting. Raises OSError.
 
-    This leaves little work for the final sync, which would otherwise delay all other syncs on the
-    disk. On Linux, `POSIX_FADV_DONTNEED` starts the writeback. On other systems this function does
-    nothing.
+    Writing early avoids one large final sync, which would delay other syncs on the same disk. This
+    function uses `POSIX_FADV_DONTNEED` on Linux and does nothing elsewhere.
     """
     if sys.platform == "linux":
         os.posix_fadvise(descriptor, offset, size, os.POSIX_FADV_DONTNEED)

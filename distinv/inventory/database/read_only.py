@@ -59,7 +59,7 @@ def read_store(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
 
 
 def _file_identity(store: Path) -> _Identity:
-    """Return (WAL file exists, inode, size, mtime). Size and mtime are 0 if a WAL file exists."""
+    """Return a fingerprint of the store's file, used to detect changes during a read."""
     has_log, found = Path(f"{store}-wal").exists(), store.stat()
     if has_log:
         return True, found.st_ino, 0, 0

@@ -39,7 +39,8 @@ Earlier releases can read this version.
 SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
 """Maps each protocol version to a schema version.
 
-The schema version stops older releases from opening a file that uses a newer protocol.
+Older releases reject newer schema versions, so they never open a file whose protocol they do not
+support.
 """
 OLDEST_READ = 1
 """Oldest readable schema version.
@@ -103,9 +104,9 @@ WAL_AUTOCHECKPOINT_PAGES = 8_000
 The call that triggers the checkpoint waits for it to finish.
 """
 WAL_PAGES_MAX = 64_000
-"""Size of the write-ahead log at which SQLite runs a checkpoint automatically.
+"""Size of the write-ahead log, in pages, that triggers an automatic checkpoint.
 
-This is only a fallback for stores that normally use `StateMachine.checkpointer`.
+This is only a safety net, because servers normally run their own checkpoints.
 """
 CACHE_KIB = 64_000
 
@@ -121,7 +122,7 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     keys: int
     digest_sum: bytes
     voters_index: int = 0
-    """Index of the entry that set the voters, which is at most `index`."""
+    """Index of the log entry that last set the voters."""
     voters_ballot: Ballot = NO_BALLOT
     voters: VoterSet | None = None
     """The committed voter set as of `index`.

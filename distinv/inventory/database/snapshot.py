@@ -1,11 +1,11 @@
-"""Snapshots: copies of the whole store at one position, for servers that lack the log.
+"""Snapshots, which are complete copies of the store. Servers use them to catch up without the log.
 
-A snapshot is a SQLite file like the store's own, without a write-ahead log. It contains the
-catalog, levels, ledger, keys, sessions with their results, the log position and the voters in
-force there. It is made from committed data while commands continue to be applied.
+A snapshot is a SQLite file without a write-ahead log. It contains the catalog, levels, ledger,
+keys, sessions and their results, the log position and the voters. The server keeps applying
+commands while it makes a snapshot, but the snapshot contains only committed data.
 
-A snapshot from another server is trusted only after full verification of its size, hash, file
-integrity and log position, and of the state digest recomputed from its rows.
+A received snapshot is verified before use. The checks cover its size, hash, file integrity, log
+position and state digest.
 """
 
 from __future__ import annotations
@@ -39,7 +39,9 @@ _STEP_PAGES = 256
 _PAUSE_S = 0.002
 
 _FORMAT_VERSIONS = slice(18, 20)
-"""The two header bytes that are 2 if a SQLite file is in WAL mode, and 1 otherwise."""
+"""Position of the bytes in a SQLite file header that indicate WAL mode (2 means on, 1 means
+off).
+"""
 
 
 class Snapshot(Protocol):

@@ -92,9 +92,9 @@ class Kind(IntEnum):
     REVERSE = 20
     SET_THRESHOLDS = 21
     LOW_STOCK = 22
-    """A threshold signal, like `OUT_OF_STOCK` and `BACK_IN_STOCK`.
+    """Signals that an item's stock is low.
 
-    Earlier effects in the same ledger row caused the signal.
+    This signal, `OUT_OF_STOCK` and `BACK_IN_STOCK` are recorded after the effects that caused them.
     """
     OUT_OF_STOCK = 23
     BACK_IN_STOCK = 24
@@ -329,7 +329,7 @@ class Reserve(BaseOperation, frozen=True, tag=10):
     since=1, right="sell", kind=Kind.EXTEND, reason=None, across=Across.REJECTED, bounded=True
 )
 class Extend(BaseOperation, frozen=True, tag=11):
-    """Keep a reservation until at least `ttl_us` after the time of the command."""
+    """Extend a reservation so that it lasts at least `ttl_us` longer, counted from now."""
 
     reservation: int
     ttl_us: int
@@ -564,10 +564,9 @@ def kind_of(operations: Sequence[Operation]) -> str:
 
 
 def is_from_later_release(data: bytes) -> bool:
-    """Return whether an undecodable command is nevertheless well-formed MessagePack.
+    """Return whether a command that failed to decode seems to come from a later release.
 
-    Well-formed data is assumed to come from a later release. Malformed data is invalid in every
-    release.
+    This is assumed if the data is valid MessagePack.
     """
     try:
         _command_decoder.decode(data)
@@ -679,8 +678,7 @@ def _check_lines(
 ) -> None:
     """Validate the lines, and call `check` on each quantity.
 
-    If `with_location` is given, lines must not specify a location. A line that does is rejected
-    with `with_location` as the reason.
+    To forbid lines that have their own location, pass the rejection reason as `with_location`.
     """
     count = len(lines)
     if not count:

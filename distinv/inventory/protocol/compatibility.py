@@ -1,11 +1,11 @@
 """Translation of new operations, states and fields for clients of older releases.
 
-An effect of an unknown kind is replaced by effects of known kinds. These are derived from its lines
-and subject, so a new operation needs no entry here. The lines are preserved, so the client still
-computes the correct stock.
+An effect of an unknown kind is converted to known kinds, based on what the effect changed. The
+conversion is generic, so new operations need no code here. Stock changes are preserved, so the
+client still computes the correct stock.
 
-Clients of protocol 3 or later do this translation themselves. Older clients reject anything
-unknown, so the server translates for them and omits the fields that they lack.
+Clients that support protocol 3 do this translation themselves. For older clients, the server
+translates the data and removes any newer fields.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[E
 
 
 def _substitute_kind(effect: Effect) -> Kind | None:
-    """Choose a protocol 1 effect kind to stand in for a newer kind, or None if no kind fits."""
+    """Return the closest protocol 1 equivalent of a newer effect kind, or None if there is none."""
     if any(line.delta for line in effect.lines):
         return Kind.ADJUST
     match effect.subject:
@@ -188,7 +188,7 @@ def _protocol_2_decoder(annotation: Any) -> msgspec.msgpack.Decoder[Any]:
 def _protocol_2_type(annotation: Any) -> Any:
     """Return the protocol 2 form of a type.
 
-    Structs lose their newer fields, and structs that protocol 2 does not have become None.
+    Newer fields are removed from structs, and newer structs are replaced with None.
     """
     if isinstance(annotation, UnionType):
         return reduce(or_, map(_protocol_2_type, get_args(annotation)))

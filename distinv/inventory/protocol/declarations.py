@@ -36,7 +36,7 @@ class Stock(msgspec.Struct, frozen=True):
     sku: str
     location: str
     delta: int = 0
-    """Change in available units, if the operation itself specifies the amount."""
+    """Change in available units, or 0 if the amount is not known in advance."""
     on_hand: int | None = None
     """New value of `on_hand`, for operations that set it instead of adding `delta`."""
 
@@ -61,19 +61,19 @@ class OfReservation(msgspec.Struct, frozen=True):
 
 
 class OfStocktake(msgspec.Struct, frozen=True):
-    """The stock at the location that an existing stocktake covers."""
+    """Refers to all stock at the location of an existing stocktake."""
 
     id: int
 
 
 class NewStocktake(msgspec.Struct, frozen=True):
-    """The stock at the location that a new stocktake will cover."""
+    """Refers to all stock at the location where a stocktake is being opened."""
 
     location: str
 
 
 class OfCommand(msgspec.Struct, frozen=True):
-    """The stock that an earlier command moved."""
+    """Refers to the stock that was moved by the command with this seq."""
 
     seq: int
 
@@ -91,9 +91,9 @@ class Across(Enum):
 
     REJECTED = auto()
     IN_PARTS = auto()
-    """Each partition applies its part of the command exactly once, but the command is not atomic.
+    """The command is split, and each partition applies its part exactly once. This is not atomic.
 
-    If the operation sets a precondition (an `if_...` field), the command is rejected.
+    Operations with a precondition (an `if_...` field) cannot be split and are rejected.
     """
     AS_ORDER = auto()
     """The command is applied atomically, by a two-phase commit that uses reservations."""
@@ -202,10 +202,11 @@ DeclaredQuery = TypeVar("DeclaredQuery", bound=type[BaseQuery])
 
 
 def query(*, right: str, routing: QueryRouting) -> Callable[[DeclaredQuery], DeclaredQuery]:
-    """Declare a query, with the right that it requires and its routing across partitions.
+    """Declare a query. `right` is the access right it needs, and `routing` selects the partitions
+    to ask.
 
-    Queries are not logged, so they need no protocol version. An older server simply rejects a query
-    that it does not know.
+    Queries have no protocol version, because they never enter the replicated log. An older server
+    simply rejects an unknown query.
     """
 
     def declare(cls: DeclaredQuery) -> DeclaredQuery:

@@ -36,10 +36,10 @@ def digest_of(stock: Iterable[tuple[str, int]]) -> str:
 
 
 def payload_hash(command: Command) -> bytes:
-    """Return the 16-byte hash that decides whether two commands count as the same.
+    """Return a 16-byte hash of the command, used to check that a retry matches the original.
 
-    Lines are summed and sorted, after filling in the operation's default location. The `note` and
-    `occurred_at` fields are ignored.
+    Lines are normalized first: default locations are filled in, duplicates are summed, and the
+    lines are sorted. The `note` and `occurred_at` fields are ignored.
     """
     parts: list[object] = []
     for operation in command.operations:

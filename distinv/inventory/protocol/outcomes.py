@@ -80,9 +80,9 @@ class CountLineRow(ArrayStruct, frozen=True):
     counted: int
     expected: int
     measure: int = 0
-    """The item's scale when it was counted. Since protocol 3, this includes a checksum of the unit.
+    """The item's scale at the time of counting, packed together with a checksum of its unit.
 
-    Both values are packed into one number so that older clients can still decode the row. See
+    Protocol 3 added the checksum. A separate field would have broken older clients. See
     `apply.units`.
     """
 
@@ -154,8 +154,8 @@ class Accepted(ArrayStruct, frozen=True, tag=1):
     locations: tuple[LocationRow, ...] = ()
     """The resulting state of each location that the command created or updated.
 
-    If the command made a location sellable, the first reply also includes that location's previous
-    state. Previous states come first.
+    If the command made a location sellable, the location's previous state is listed too, before the
+    new states. Replayed outcomes omit previous states.
     """
     replayed: bool = False
     reservations: tuple[ReservationRow, ...] = ()
@@ -225,7 +225,7 @@ def encode_outcome(outcome: Outcome) -> bytes:
 
 
 def encode_within(outcome: Recorded, most_bytes: int) -> bytes:
-    """Encode an outcome. If it is too large, drop its levels, or keep only its seq and code."""
+    """Encode an outcome, leaving out details if it would exceed `most_bytes`."""
     data = _encode(outcome)
     if len(data) <= most_bytes or isinstance(outcome, Cancelled | Trimmed):
         return data

@@ -1,7 +1,8 @@
-"""The wire format of queries and their results, one class each. Tags are append-only.
+"""The wire format of queries and their results, with one class for each. Never change or reuse a
+tag.
 
-Every result includes the `seq` at which it was read. A query that fails returns a `Failure` with an
-error code, so no query can raise an exception in the server.
+Every result includes the `seq` at which it was read. A failed query returns a `Failure` with an
+error code instead of raising an exception in the server.
 """
 
 # Do not add `from __future__ import annotations`: msgspec would have to compile every annotation on
@@ -91,7 +92,7 @@ class LocationsQuery(BaseQuery, frozen=True, tag=4):
 
 @query(right="read", routing=QueryRouting.MERGED)
 class LevelListQuery(BaseQuery, frozen=True, tag=5):
-    """List the levels that any command has named so far, ordered by SKU and location."""
+    """List all stock levels that have ever been used, ordered by SKU and location."""
 
     prefix: str
     location: str | None
@@ -224,9 +225,9 @@ class HistoryQuery(BaseQuery, frozen=True, tag=13):
     """Read the raw ledger rows that follow a history position, in order."""
 
     after: tuple[int, int] | None
-    """Return the rows after this (seq, number) position.
+    """Position to start after, as (seq, number).
 
-    Pass None to get only the position where the history currently ends.
+    If this is None, the result has no rows and only reports where the history ends.
     """
     limit: int
 
@@ -384,7 +385,7 @@ class HistoryRow(ArrayStruct, frozen=True):
 def row_checksum(time_us: int, body: bytes) -> int:
     """Return the checksum of a ledger row.
 
-    The checksum reveals whether a row was replaced, for example after a restore.
+    Clients use the checksum to detect that the history has changed, for example after a restore.
     """
     return crc32(body, crc32(b"%d" % time_us))
 
@@ -394,7 +395,9 @@ class History(ArrayStruct, frozen=True, tag=12):
     cluster: int
     """Id of the cluster, or 0 for a standalone store. Positions are specific to one cluster."""
     oldest: int
-    """A watch whose position is before this seq should restart instead of catching up."""
+    """The oldest seq from which a watch can resume. A watch that is further behind should
+    restart.
+    """
     end: tuple[int, int]
     """The position up to which the history was scanned."""
     rows: tuple[HistoryRow, ...]

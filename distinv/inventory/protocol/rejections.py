@@ -258,9 +258,8 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
 }
 """Error class and message template for each reason.
 
-Clusters on protocol 1 store the formatted messages in their replicated state, so the templates of
-reasons 1 to 70 must not change while any release supports protocol 1. Rewording them would require
-a second table that is used only for display.
+Do not change the templates of reasons 1 to 70 while protocol 1 is supported. That protocol stores
+the formatted messages in the replicated state, so they must be identical on every server.
 """
 
 

@@ -2,8 +2,8 @@
 
 Operations modify the cells. `tables.Tables` loads cells from the store and writes them back.
 
-Each stored row adds an amount to the state digest. A cell keeps that amount in `contribution`,
-which is 0 if the cell has no stored row.
+The state digest is the sum of the hashes of all stored rows. A cell's `contribution` is the hash of
+its stored row, or 0 if it has none.
 """
 
 from __future__ import annotations
@@ -38,19 +38,19 @@ def contribution(*row: object) -> int:
 
 
 NO_ATTRIBUTES: dict[str, AttributeValue] = {}
-"""Empty dict shared by most items. A cell's attributes are always replaced, never mutated."""
+"""Shared empty dict for items that have no attributes. It must never be modified."""
 
 
 class _Cell(msgspec.Struct, gc=False, eq=False):
-    """Base class of cells, which are not tracked by the garbage collector.
+    """Base class of cells.
 
-    Cells are so numerous that a collection would pause the event loop for 200 ms. They never
-    form reference cycles.
+    Cells opt out of garbage collection, because scanning them all would pause the event loop for
+    200 ms. This is safe because cells never form reference cycles.
     """
 
 
 class ThresholdCell(_Cell):
-    """Cached reorder point and signal state of an item. Each belongs to one `ItemCell`."""
+    """Cached reorder point of one item, and the stock signals last reported for the item."""
 
     sku: str
     reorder_point: int
@@ -82,9 +82,7 @@ class ItemCell(_Cell):
     discontinued: bool = False
     version: int = 0
     live: bool = True
-    """False if the item was deleted. Level cells that refer to this cell must then reload the
-    item.
-    """
+    """False once the item has been deleted, which tells cached levels to look the item up again."""
     threshold: ThresholdCell | None = None
     contribution: int = 0
     """The amount that this item's row adds to the state digest.

@@ -9,9 +9,8 @@ _BITS_MIN = 1 << 21
 _BITS_FOR_EACH = 32
 """Bits allocated per existing key when the filter is built. A million keys take 4 MB."""
 _BITS_LEAST = 4
-"""The filter is rebuilt when it has fewer than this many bits per key.
-
-At that point, a quarter of all new keys need a database lookup.
+"""Minimum number of bits per key. Below this number, the filter gives too many false positives
+(about 25%) and is rebuilt.
 """
 _READ_AT_ONCE = 2_000
 """Keys read per step, which takes about two milliseconds."""

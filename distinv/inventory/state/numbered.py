@@ -45,7 +45,7 @@ class NumberedTable(Generic[R]):
         self._closed_state = closed_state
         self._decode: Callable[[bytes], R] = msgspec.msgpack.Decoder(kind).decode
         self.digest_change = 0
-        """Pending change to the state digest."""
+        """Amount to add to the state digest at the next write."""
         self.live: dict[int, R] = {
             row.id: row for row in self.read(f"WHERE state < {closed_state}")
         }

@@ -21,19 +21,20 @@ SKIPS_SINCE = 3
 _EPOCH_US = 1_767_225_600_000_000
 """Midnight UTC on 2026-01-01."""
 _PER_SECOND = 10_000, 250, 10
-"""Assumed number of seqs, reservation ids and stocktake ids issued per second.
+"""Upper estimates of how many seqs, reservation ids and stocktake ids a cluster issues per second.
 
-At these rates, the reservation ids of a partitioned inventory last until the year 2152.
+Higher rates would use up the ids sooner. With these rates, a partitioned inventory has enough
+reservation ids until the year 2152.
 """
 _FALLBACK = 1_000_000
-"""How many numbers to skip if the clock is wrong.
-
-The clock must be wrong if the store's numbers already exceed the bound computed from it.
+"""Number of seqs or ids to skip if the clock-based estimate is too low, which means the clock is
+wrong.
 """
 _MARGIN = 1_000
-"""Size of the margin at the end of a skipped range. Its seqs are not reported as lost.
+"""Number of seqs at the end of a skipped range that are not reported as lost.
 
-A caller can produce such a seq simply by subtracting from a valid seq.
+This lets callers ask for recent history with an expression such as `seq - 100`, even right after a
+restore.
 """
 
 

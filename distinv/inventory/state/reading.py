@@ -261,9 +261,10 @@ class Reader:
         return self._tables.reservations.rows.read(f"{where} ORDER BY id {order}", after)
 
     def _ids_for_reference(self, reference: str) -> set[int] | None:
-        """Use the ledger's index to find the ids of reservations that may have this reference.
+        """Return the ids of reservations that may have this reference, according to the ledger's
+        index.
 
-        Return None if the reference is so common that the index is no faster than a full scan.
+        Return None if there are too many matches. The caller then scans the table instead.
         """
         seqs = self._tables.database.execute(
             "SELECT seq FROM ledger_references WHERE reference = ? LIMIT ?",
@@ -320,7 +321,7 @@ class Reader:
         )
 
     def history(self, query: HistoryQuery) -> History:
-        """Return a page of history without forcing a write, so that watchers add no write load.
+        """Return a page of history. Unlike other queries, this one never triggers a database write.
 
         `Limits.effects_bytes` guarantees that every row fits into a message.
         """
@@ -424,7 +425,9 @@ def _sku_range(prefix: str, after: str | None = None) -> tuple[list[str], list[o
 
 
 def prefix_end(prefix: str) -> str | None:
-    """Return the smallest string greater than all that start with `prefix`, or None."""
+    """Return the exclusive upper bound for strings that start with `prefix`, or None if
+    unbounded.
+    """
     while prefix:
         code = ord(prefix[-1]) + 1
         if code == 0xD800:

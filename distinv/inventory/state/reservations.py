@@ -59,9 +59,9 @@ class ReservationTable:
         return None
 
     def start_clock(self, now_us: int) -> None:
-        """Give open reservations the log's first timestamp as their creation time.
+        """Set the creation time of open reservations when the log gets its first timestamp.
 
-        Otherwise they would appear to date from 1970.
+        Until then, the log time is 0, so these reservations would appear to date from 1970.
         """
         for row in sorted(self.rows.live.values(), key=lambda row: row.id):
             deadline_us = row.deadline_us and row.deadline_us + now_us

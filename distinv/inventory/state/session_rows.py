@@ -13,7 +13,7 @@ class SessionRows:
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
         self._contributions: dict[int, int] = {}
-        """Maps each session id to the amount that its stored row adds to the state digest."""
+        """Hash of each stored session row, by session id. Used to update the state digest."""
 
     def read(self) -> Iterator[Session]:
         """Yield all stored sessions; call this only once. Raises msgspec.DecodeError."""

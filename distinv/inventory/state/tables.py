@@ -61,11 +61,10 @@ _SELECT_CROSSED = f"""
          + {OUT} * (total((on_hand - reserved - committed) * sellable) <= 0) <> signals
     ORDER BY t.sku LIMIT {CROSSED_AT_ONCE}
 """
-"""SQL query for the items whose stock has crossed a threshold since their last signal."""
+"""SQL query that finds the items that are due for a new stock signal."""
 _FREED_AT_ONCE = 10_000
-"""Number of evicted cells to free per flush.
-
-This rate keeps up with the creation of new cells, and frees half of the cache in ten flushes.
+"""Number of evicted cells to free per flush. Freeing all of them at once would stall the event
+loop.
 """
 _level_key = attrgetter("item.sku", "location.name")
 
@@ -74,10 +73,9 @@ Shift: TypeAlias = tuple[LevelCell, int, int, int]
 LedgerRow: TypeAlias = tuple[str, str, int, int, int, int, int]
 """The fields of a `history.LineEffect`."""
 _Levels: TypeAlias = dict[str, dict[str, LevelCell]]
-"""Maps a location and then a SKU to the level's cell.
+"""Cached level cells, indexed by location and then by SKU.
 
-The dicts are nested because the garbage collector skips dicts that contain only strings and cells.
-A single dict with tuple keys would make each collection take 40 ms.
+Nested dicts are used because tuple keys would add about 40 ms to each garbage collection.
 """
 _NONE: dict[str, LevelCell] = {}
 
@@ -120,10 +118,7 @@ class Tables:
         self._items: dict[str, ItemCell | None] = {}
         """Recently used items. None marks a deleted item whose row is still in the database."""
         self._levels: _Levels = {}
-        """Recently used levels.
-
-        Each level refers to an item cell in `_items`, unless that item was deleted.
-        """
+        """Cache of recently used levels."""
         self._level_count = 0
         """Number of cells in `_levels`."""
         self._old_items: dict[str, ItemCell | None] = {}
@@ -138,8 +133,8 @@ class Tables:
         self._dirty_locations: dict[str, LocationCell] = {}
         self._dirty_levels: list[LevelCell] = []
         self._reads_since = -1
-        """Value of the connection's `total_changes` at the start of the last read transaction, or
-        -1.
+        """SQLite's change counter when the last read transaction began. Used to detect later
+        writes.
         """
         self._load_locations()
 
@@ -227,8 +222,7 @@ class Tables:
     def _stock(self, sku: str) -> Iterator[tuple[LocationCell, int, int]]:
         """Yield (location, on_hand, available) for each location where the item may have stock.
 
-        Cached cells take precedence over database rows. Rows of deleted locations are ignored,
-        because those rows may still show stock that has since been removed.
+        Cached cells take precedence over database rows. Deleted locations are skipped.
         """
         rows = self.database.execute(
             "SELECT location, on_hand, on_hand - reserved - committed FROM levels WHERE sku = ?",
@@ -244,11 +238,11 @@ class Tables:
                 yield location_cell, on_hand, available
 
     def find_crossed(self, after: str = "") -> str:
-        """Find items that crossed a threshold because a location's `sellable` flag changed.
+        """Find the items that need a stock signal after a location's `sellable` flag has changed.
 
-        Handles up to `CROSSED_AT_ONCE` items after the SKU `after`. Returns the last SKU if there
-        may be more, and "" otherwise. This method writes to the database, so call it only between
-        commands.
+        Each call handles up to `CROSSED_AT_ONCE` items, starting after the SKU `after`. Returns the
+        SKU to continue from, or "" when done. This method writes to the database, so call it only
+        between commands.
         """
         self.thresholds.locations_changed = False
         self.write()
@@ -319,11 +313,10 @@ class Tables:
         return row
 
     def end_reads(self) -> None:
-        """End the open transaction if it has written nothing. Call this after each entry and query.
+        """End the current transaction if it was only used for reading.
 
-        Reads share a transaction because one transaction per row would be 50% slower. The
-        transaction must not stay open for long, because SQLite could then not reset its write-ahead
-        log.
+        Call this after each entry and query. Reads share a transaction for speed, but a long
+        transaction would stop SQLite from resetting its write-ahead log.
         """
         if self.database.total_changes == self._reads_since:
             self.database.execute("COMMIT")

@@ -36,7 +36,7 @@ class Thresholds:
         self._database = database
         self._sellable = sellable
         self.digest_change = 0
-        """Pending change to the state digest."""
+        """Amount to add to the state digest at the next write."""
         self._generation = 0
         self.crossed: dict[str, ThresholdCell] = {}
         """Thresholds of the items whose stock the current command has touched."""
@@ -45,7 +45,9 @@ class Thresholds:
         self.dirty: dict[str, ThresholdCell] = {}
         found = database.execute("SELECT 1 FROM thresholds LIMIT 1").fetchone()
         self._used = found is not None
-        """Whether any item has had a threshold. If not, as in most stores, lookups are skipped."""
+        """Whether any threshold has ever been set. While this is False, database lookups are
+        skipped.
+        """
 
     def load(self, sku: str) -> ThresholdCell | None:
         """Load the threshold of an uncached item, if it has one."""
@@ -59,9 +61,9 @@ class Thresholds:
         return ThresholdCell(sku, *row)
 
     def change(self, sku: str, reorder_point: int, before: ThresholdCell | None) -> ThresholdCell:
-        """Create a cell with a new reorder point, to replace the cell `before`.
+        """Return a new cell with the given reorder point. The cell replaces `before`.
 
-        When the command ends, the new cell is checked for stock signals.
+        Stock signals for the item are checked at the end of the command.
         """
         self._used = True
         cell = ThresholdCell(sku, reorder_point, before.signals if before is not None else 0)
