@@ -34,7 +34,9 @@ class BackgroundWriter(io.TextIOBase):
         """Lock for all the state below. It is never held during a write."""
         self._unfinished = ""
         self._lines: deque[str | int] = deque()
-        """Buffered lines. An integer is the number of lines dropped at that position."""
+        """Lines waiting to be written. Where lines were dropped, the queue holds their count
+        instead.
+        """
         self._writing = False
         self._thread: Thread | None = None
 
@@ -94,10 +96,10 @@ class BackgroundWriter(io.TextIOBase):
                 self._write_out(line.encode(self._encoding, "backslashreplace"))
 
     def _write_out(self, data: bytes) -> None:
-        """Write directly to the file descriptor, bypassing the stream.
+        """Write directly to the file descriptor.
 
-        A blocked write to the stream would hold the stream's lock, and Python needs that lock to
-        exit.
+        Python locks the stream at exit, so a write that is stuck in the stream would hang the
+        process.
         """
         while data:
             try:
@@ -108,10 +110,10 @@ class BackgroundWriter(io.TextIOBase):
 
 @contextmanager
 def output_in_background() -> Iterator[None]:
-    """Make standard output and error non-blocking for the duration of the block.
+    """Make standard output and error non-blocking inside the `with` block.
 
-    On exit, buffered output is flushed and the original streams are restored. A stream that is
-    still blocked is not restored, so that later output cannot prevent the process from exiting.
+    On exit, flush the output and restore the original streams. A stuck stream is not restored,
+    because writing to it could hang the process.
     """
     names = [name for name in ("stdout", "stderr") if _has_descriptor(getattr(sys, name))]
     before = {name: getattr(sys, name) for name in names}

@@ -53,9 +53,7 @@ class SeenServer:
 
 @frozen(kw_only=True)
 class Observations:
-    """Everything observed on the network, apart from the status replies of the cluster's
-    servers.
-    """
+    """Network observations for `distinv doctor`, such as beacons and closed ports."""
 
     servers: tuple[SeenServer, ...] = ()
     notices: tuple[Notice, ...] = ()
@@ -115,7 +113,7 @@ class BeaconListener:
 
     @property
     def duplicate_addresses(self) -> list[Address]:
-        """Addresses of servers whose id was seen at several addresses. Some may be stale."""
+        """Addresses that share a server id with another address. Some may be out of date."""
         several = Observations(servers=self.servers).duplicates()
         return [run.address for runs in several for run in runs]
 

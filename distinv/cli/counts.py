@@ -73,8 +73,8 @@ def add_to(commands: Commands) -> None:
     applied.add_argument(
         "--release-held",
         action="store_true",
-        help="release uncommitted reservations, newest first, if the counted stock cannot cover "
-        "them",
+        help="if less stock was counted than is reserved, release uncommitted reservations, "
+        "newest first",
     )
     add_metadata(applied)
     discarded = add_command(

@@ -181,8 +181,8 @@ def _run_revoke(options: argparse.Namespace) -> int:
         say(f"{options.name} is now revoked on every server")
         if not seen:
             say(
-                "no client has used this name recently; check the spelling, and use `distinv "
-                "revoke --undo NAME` if it is wrong",
+                "no client has used this name recently. If you misspelled it, run `distinv "
+                "revoke --undo NAME`",
                 to=sys.stderr,
             )
     return DONE

@@ -71,8 +71,9 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--log",
         metavar="URL",
-        help="create a temporary shared log at this URL. Pass just `postgresql` or `nats` to "
-        "start three local nodes of that service; the demo then kills their leader too",
+        help="create a temporary shared log at this URL. With `postgresql` or `nats` instead of "
+        "a URL, the demo starts three local nodes of that service and also kills the "
+        "service's leader",
     )
     add_backend(parser)
     parser.add_argument(
@@ -233,8 +234,10 @@ class Killer:
         self._say = say
 
     async def run(self, near: Event, now: Event, done: Event, till: InventoryClient) -> None:
-        """Wait for `near` and find the leader. Then wait for `now`, kill the leader and set
-        `done`.
+        """Kill the leader halfway through the orders.
+
+        The `near` event means that it is time to find the leader, and `now` that it is time to kill
+        it. This method sets `done` after the kill.
         """
         await near.wait()
         leader = await self._servers.leader()
@@ -254,7 +257,7 @@ class Killer:
 
     async def _kill_on_log(self, name: str, done: Event) -> None:
         await self._servers[name].kill()
-        self._say(f"halfway: killed {name} with SIGKILL while a till was using it")
+        self._say(f"halfway: killed {name} with SIGKILL while a client was using it")
         if self._service is not None:
             await self._service.kill_leader()
             self._say("also killed the leader of the log service")
@@ -378,7 +381,7 @@ class Workload:
             if found.get(reference) != {acknowledged.get(reference)}
         }
         return [
-            f"the ledger does not match the response to order {reference}"
+            f"order {reference}: the ledger does not match the server's response"
             for reference in sorted(wrong)
         ]
 

@@ -46,10 +46,9 @@ _ROLLBACK_ADVICE = (
     "it is no longer needed"
 )
 CLOCKS_DIFFER_US = 15 * SECOND
-"""Clock difference at which a problem is reported.
+"""Smallest clock difference that is reported as a problem.
 
-This is three times the permitted skew (`Timing.max_clock_skew_us`), because the servers reply at
-different times.
+The measurement is rough, so this is three times `Timing.max_clock_skew_us`.
 """
 
 
@@ -202,7 +201,7 @@ def _not_bootstrapped(cluster: str, replies: Sequence[StatusReply], seen: Observ
         )
     if expected and expected[0] and expected[0] < len(names):
         return bad(
-            f"{text}. They expect only {expected[0]}: restart them with --expect set to the "
+            f"{text}. Their --expect value ({expected[0]}) is too low: restart them with the "
             "actual number of servers"
         )
     return bad(
@@ -290,9 +289,8 @@ def _missing(
         found.append(
             bad(
                 f"these servers lost their data and rejoined as new servers: {_list(wiped)}. "
-                "They automatically replace the old voters within seconds. If several servers "
-                "share a name, this takes ten minutes. Check that the data directory is on a "
-                "persistent volume"
+                "They automatically become voters again within seconds (ten minutes if several "
+                "servers share a name). Check that the data directory is on a persistent volume"
             )
         )
     return found
@@ -308,8 +306,8 @@ def _learners(best: StatusReply, members: Sequence[StatusReply]) -> list[Finding
     if learners:
         found.append(
             good(
-                "these servers do not vote, because a cluster has an odd number of voters (at "
-                f"most 5): {_list(learners)}"
+                f"these servers do not vote: {_list(learners)}. This is normal, because a "
+                "cluster uses only 1, 3 or 5 voters"
             )
         )
     if gone:
@@ -342,17 +340,16 @@ def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
         found.append(
             bad(
                 f"the cluster time is {_duration(ahead_us)} ahead of the clock on {leader.name}, "
-                "so one of the servers has or had a wrong clock. If the clocks are correct now, "
-                "no action is needed. Until the clocks catch up, cluster time runs 10% slower "
-                "and reservations last 10% longer"
+                "because a server's clock is or was wrong. If the clocks are correct now, no "
+                "action is needed. Reservations last 10% longer until the clocks catch up"
             )
         )
     elif ahead_us < -CLOCKS_DIFFER_US:
         found.append(
             bad(
-                f"the cluster time differs from the clock on {leader.name}: that clock jumped in "
-                "the last minute, or disagrees with most other servers. Reservations may expire "
-                "late. Synchronize the clocks with NTP"
+                f"the cluster time differs from the clock on {leader.name}, so reservations may "
+                "expire late. Either that clock jumped in the last minute, or it disagrees with "
+                "most other clocks. Synchronize the clocks with NTP"
             )
         )
     for each in members:
@@ -404,8 +401,8 @@ def _other_limits(replies: Sequence[StatusReply]) -> list[Finding]:
     newest = max(replies, key=lambda reply: (reply.ballot, reply.role == "leader", reply.commit))
     return [
         bad(
-            f"{each}. Give all servers the same limits and restart the one that differs; see "
-            "docs/configuration.md"
+            f"{each}. Configure the same limits on all servers, and restart any server that you "
+            "changed; see docs/configuration.md"
         )
         for each in other_limits(newest, replies)
     ]
@@ -441,7 +438,10 @@ def _duplicates(seen: Observations) -> list[Finding]:
 
 
 def _other_keys(seen: Observations, *, is_cause: bool) -> list[Finding]:
-    """Report servers that use a different key: as a problem if `is_cause`, otherwise as a note."""
+    """Report servers that use a different cluster key.
+
+    The finding counts as a problem only if `is_cause` is true.
+    """
     keys = _wrong_keys(seen)
     if not keys:
         return []

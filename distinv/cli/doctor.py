@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from distinv.wire.messages import StatusReply
 
 LISTEN_S = 3.0
-"""Usual time to listen for beacons. A server without a leader sends ten beacons in this time."""
+"""Default time to listen for beacons."""
 LISTEN_LONG_S = 7.0
 """Listening time if no server responds: long enough for every server to send a beacon."""
 

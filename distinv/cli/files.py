@@ -38,8 +38,8 @@ def add_to(commands: Commands) -> None:
     reading.add_argument(
         "--create",
         action=argparse.BooleanOptionalAction,
-        help="whether to create unknown items and locations; requires --kind items or --kind "
-        "set (default: create them unless the name looks like a typo)",
+        help="create unknown items and locations; only for --kind items or --kind set (default: "
+        "create them unless the name looks like a typo)",
     )
     writing = commands.add_parser(
         "export",
@@ -106,12 +106,12 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
         "--import-id",
         metavar="ID",
         help="unique id that prevents the import from being applied twice (default: a hash of "
-        "the file, or no id with --kind set)",
+        "the file; --kind set uses no id by default)",
     )
     parser.add_argument(
         "--skip-errors",
         action="store_true",
-        help="skip invalid and rejected lines instead of stopping",
+        help="skip lines with errors instead of stopping",
     )
     parser.add_argument(
         "--refused",

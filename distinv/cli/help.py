@@ -12,11 +12,10 @@ _DEFAULT = " (default: "
 
 
 def help_with_default(action: argparse.Action) -> str:
-    """Return an argument's help text, followed by its default value if it has one.
+    """Return an argument's help text with its default value appended.
 
-    A help text that already contains "(default: …)" is returned unchanged. Write the default into
-    the text yourself if it is computed later or comes from the environment. Values from the
-    environment must never be printed.
+    A text that already contains "(default: …)" is returned unchanged. If a default comes from the
+    environment, describe it that way, so that its value is never printed.
     """
     text, default = action.help or "", action.default
     if _DEFAULT in text or action.nargs == 0 or default in (None, "", [], argparse.SUPPRESS):
@@ -47,9 +46,9 @@ class HelpFormatter(argparse.HelpFormatter):
 def group_commands(
     parser: argparse.ArgumentParser, commands: Commands, groups: Mapping[str, Sequence[str]]
 ) -> None:
-    """List the commands under the headings of `groups`, which argparse has no API for.
+    """Group the commands under headings in the help text.
 
-    Only the help changes: parsing and shell completion still use `commands`.
+    argparse has no public API for this. Parsing and shell completion are not affected.
     """
     summaries = {each.dest: each for each in commands._choices_actions}
     parser._positionals._group_actions.remove(commands)

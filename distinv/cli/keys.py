@@ -56,8 +56,8 @@ def add_to(commands: Commands) -> None:
     change.add_argument(
         "--yes",
         action="store_true",
-        help="proceed even if clients still use the key being dropped, or if an earlier "
-        "rotation is unfinished",
+        help="proceed even if clients still use the old key, or an earlier key rotation is "
+        "unfinished",
     )
     add_client(change)
     change.set_defaults(run=_run_change)
@@ -120,9 +120,7 @@ async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[
     step, file = options.step, options.file
     if step is None:
         if backend_of(client).claims is not None:
-            raise PermissionDenied(
-                "Only the cluster key has the right to list the keys and their users."
-            )
+            raise PermissionDenied("Listing the keys requires the cluster key, not a credential.")
         keys = (await client.cluster()).keys
         if not options.json:
             say(*[describe_key(key) for key in keys] or ["this cluster has no key"])

@@ -74,7 +74,7 @@ _GROUPS = {
 }
 """Headings of `distinv --help`, with the commands listed under each."""
 _SIGPIPE = 13
-"""Signal number of SIGPIPE. The same exit status is used on Windows, which has no such signal."""
+"""Signal number of SIGPIPE, hard-coded because Windows does not define it."""
 _CHOICES_MAX = 10
 """Maximum number of choices listed in an error message."""
 
@@ -188,17 +188,14 @@ def _output_failed(error: OSError) -> int:
 
 
 _RAISING = ("strict", "surrogateescape")
-"""Codec error handlers that raise on unencodable characters.
+"""Encoding error modes that raise an exception if a character cannot be encoded.
 
-Python uses `surrogateescape` when LC_ALL=C is set.
+`surrogateescape` is Python's default when LC_ALL=C is set.
 """
 
 
 def _make_stdout_lenient() -> None:
-    """Make printing safe even if stdout is closed or cannot encode a character.
-
-    Otherwise a command that succeeded could be reported as failed.
-    """
+    """Prevent a closed stdout or an encoding error from making a successful command fail."""
     if sys.stdout is None:  # The parent process closed standard output.
         sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115
     elif isinstance(sys.stdout, TextIOWrapper) and sys.stdout.errors in _RAISING:
@@ -221,7 +218,7 @@ def _report_interrupted(options: argparse.Namespace) -> None:
 
 
 def _warn_of_earlier_runs(error: DistinvError, options: argparse.Namespace) -> None:
-    """Add a note to the error that an earlier run with the same key may have been applied."""
+    """Add a warning to the error: an earlier run with the same key may have been applied."""
     if getattr(options, "idempotency_key", None):
         error.add_note("An earlier run with this idempotency key may still have been applied.")
 

@@ -75,9 +75,9 @@ def exported_traces(service: str) -> Iterator[Tracing]:
 
 
 def _setting(*variables: str, supported: tuple[str, ...]) -> str:
-    """Read a setting from the first of these environment variables that is set.
+    """Read a setting from the environment, trying each variable in order.
 
-    The default is `supported[0]`, which also replaces an unsupported value.
+    Return `supported[0]` if the setting is missing or unsupported.
     """
     for variable in variables:
         value = os.environ.get(variable, "").strip().lower()

@@ -239,8 +239,8 @@ def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
 async def background_tasks() -> AsyncIterator[TaskGroup]:
     """Open a task group that is cancelled when the block exits.
 
-    An exception from the block is raised unwrapped, because an exception group cannot be reported
-    in one line.
+    If the block raises an exception, it is not wrapped in an exception group. This keeps the error
+    message to one line.
     """
     import anyio
 

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SOON_S = 1.0
-"""Time to wait before listening for beacons. Most commands finish before then."""
+"""Delay before listening for other clusters. Most commands finish sooner and never listen."""
 LISTEN_S = 6.5
-"""Listening time: long enough for every server to send a beacon."""
+"""Time to listen for beacons. Every server sends at least one in this time."""
 POLL_S = 0.05
 _NAMED_MAX = 5
 

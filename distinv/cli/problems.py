@@ -33,7 +33,7 @@ _ADVICE: dict[type[DistinvError], str] = {
     UnknownCount: "list stocktakes with `distinv count list`",
     CountBelowCommitted: "recount the items, or release their committed reservations",
 }
-"""Advice for each error type. It is added here because it is specific to the command line."""
+"""Advice for command-line users, by error type."""
 _TYPED = {
     "with put_item": "with `distinv items put`",
     "with put_location": "with `distinv locations put`",

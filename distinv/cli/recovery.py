@@ -70,8 +70,8 @@ def add_to(commands: Commands) -> None:
     restore.add_argument(
         "--keep-numbers",
         action="store_true",
-        help="do not skip ahead in sequence numbers and ids; this is safe only if no commands "
-        "ran after the backup",
+        help="continue numbering commands and ids where the backup ends, without a gap; safe "
+        "only if no commands ran after the backup",
     )
     recover = _add(
         commands,
@@ -87,7 +87,9 @@ def add_to(commands: Commands) -> None:
         "--log", metavar="URL", help="create a new shared log at this URL from the data"
     )
     recover.add_argument(
-        "--force", metavar="NAME", help="the cluster name, to confirm that data may be lost"
+        "--force",
+        metavar="NAME",
+        help="confirm that you accept possible data loss by giving the cluster name",
     )
 
 

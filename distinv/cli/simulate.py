@@ -69,7 +69,7 @@ def add_to(commands: Commands) -> None:
         "--faults",
         metavar="N,N",
         type=_numbers,
-        help="numbers of the planned faults to inject, or `none` (default: all)",
+        help="inject only the faults with these numbers in the plan, or `none` (default: all)",
     )
     one.add_argument(
         "--diagram",

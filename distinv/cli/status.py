@@ -19,7 +19,7 @@ _OF_CONSENSUS = ("vote", "quorum")
 TIME_APART_US = 15_000_000
 """Clock difference at which a warning is printed; the same as in `distinv doctor`."""
 STATUS_TIMEOUT_S = 5.0
-"""Default timeout without `--digest`. Even a busy server responds within seconds."""
+"""Default timeout for a status request without `--digest`."""
 SHOWN = 16
 """Number of digits of the state digest in the table. `--json` prints them all."""
 NOT_CHECKED = "commits were not tested, because the leader runs an older release"

@@ -72,7 +72,7 @@ def _add_catalog(commands: Commands) -> None:
         "--discontinued",
         action=argparse.BooleanOptionalAction,
         default=None,
-        help="with put, mark the item as discontinued, so that it cannot be received (default: "
+        help="with put, mark the item as discontinued, which blocks new deliveries (default: "
         "unchanged)",
     )
     items.add_argument(
@@ -94,14 +94,14 @@ def _add_catalog(commands: Commands) -> None:
     for flag, text in (
         (
             "--sellable",
-            "with put, allow sales from the location (the default; if you omit this flag, "
-            "reopening a closed location prints a warning)",
+            "with put, allow sales from the location (this is the default, but the flag "
+            "suppresses the warning about reopening a location)",
         ),
         ("--not-sellable", "with put, block sales from the location, such as a quarantine area"),
         (
             "--if-missing",
-            "with put, create the location as sellable if it is missing; leave an existing "
-            "location unchanged",
+            "with put, create the location only if it does not exist yet; the new location is "
+            "sellable",
         ),
     ):
         sellable.add_argument(flag, action="store_true", help=text)

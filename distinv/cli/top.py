@@ -56,9 +56,7 @@ def add_to(commands: Commands) -> None:
         "--interval", metavar="SECONDS", type=positive, default=0.5, help="time between updates"
     )
     add_client(parser)
-    describe_default(
-        parser, "--timeout", "10 seconds, or 60 seconds to load the stock for a one-time report"
-    )
+    describe_default(parser, "--timeout", "10 seconds, or 60 seconds for a one-time report")
     parser.set_defaults(run=run)
 
 
@@ -177,7 +175,7 @@ def _view(
 
 
 def _table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> RenderableType:
-    """Build a four-column table. The second column picks the row's color; the last is numeric."""
+    """Build a four-column table. Each row is colored according to its second cell."""
     from rich.padding import Padding
     from rich.table import Table
     from rich.text import Text

@@ -65,7 +65,7 @@ def add_to(commands: Commands) -> None:
         metavar="MS",
         type=row_count,
         default=30,
-        help="maximum pause between a caller's calls, in milliseconds",
+        help="maximum pause between calls, in milliseconds",
     )
     parser.add_argument(
         "--election", metavar="NAME", default="bully", help="election plugin, such as bully or ring"
@@ -91,7 +91,8 @@ def add_to(commands: Commands) -> None:
         "--seed",
         metavar="N",
         type=whole,
-        help="random seed; it reproduces the faults, but not the exact run (default: random)",
+        help="random seed; the same seed gives the same faults, but timing still varies "
+        "(default: random)",
     )
     parser.add_argument(
         "--faults",
@@ -103,8 +104,8 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--log",
         choices=("postgresql", "nats"),
-        help="store the shared log in a local three-node cluster of this service, and inject "
-        "faults into those nodes too",
+        help="run the shared log on three local nodes of this service, and inject faults into "
+        "those nodes too",
     )
     parser.add_argument(
         "--inject-bug",

@@ -61,8 +61,8 @@ def _verify(options: argparse.Namespace) -> int:
     if found.problems:
         say(
             f"{what}, {len(found.problems)} differences: this store is damaged. Verify the other "
-            "servers. Then restart this server with an empty directory, so that it copies the "
-            "data from them"
+            "servers first. Then restart this server with an empty directory to get a fresh "
+            "copy of the data"
         )
     else:
         say(f"{what}, no differences")

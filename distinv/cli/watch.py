@@ -56,8 +56,7 @@ def add_to(commands: Commands) -> None:
         "--after",
         metavar="TOKEN|SEQ",
         type=_token_or_seq,
-        help="show the changes after this token or seq, even if it is old (default: only new "
-        "changes)",
+        help="show all changes after this token or seq (default: only new changes)",
     )
     parser.add_argument(
         "--progress",
@@ -95,7 +94,7 @@ async def _follow(options: argparse.Namespace, client: InventoryClient) -> None:
 
 
 async def _cancel_when_reader_is_gone(scope: CancelScope) -> None:
-    """Cancel `scope` when the program reading our output, such as `head`, exits."""
+    """Cancel `scope` when the reader of standard output (such as `head`) exits."""
     import anyio
 
     try:
@@ -138,8 +137,8 @@ def _print_object(change: Change | Progress) -> None:
 def _add(table: RunningTable, change: Change | Progress) -> None:
     """Add the rows for one change to the table.
 
-    There is one row for each ledger entry, and one for each level that changed without a ledger
-    entry. A change that affects no stock gets one row for each of its subjects.
+    Each ledger entry gets a row, and so does any other level that changed. If no stock changed,
+    each subject of the change gets a row.
     """
     from distinv.model import Item, LowStock, Progress
 

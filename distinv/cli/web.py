@@ -36,14 +36,11 @@ if TYPE_CHECKING:
 LOGGER = logging.getLogger("distinv.web")
 
 _STREAMS_END_S = 2
-"""Shutdown grace period. Event streams are then closed, and their clients reconnect."""
+"""Time to wait at shutdown before closing the remaining event streams."""
 _YOUNG_OBJECTS = 50_000
-"""Garbage collection threshold.
-
-With Python's default, the collector would scan the objects of each open request many times.
-"""
+"""Garbage collection threshold. Python's default makes the collector run too often under load."""
 _OPEN_FILES = 8_192
-"""Open-file limit that covers all streams and requests. Many systems default to 1,024."""
+"""Number of open files that the server needs. The usual system limit of 1,024 is too low."""
 
 
 def add_to(commands: Commands) -> None:
@@ -69,16 +66,16 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--trust-proxy",
         action="store_true",
-        help="let proxied requests without a credential use the rights of --key; the proxy must "
-        "then authenticate every request",
+        help="give requests from a proxy the rights of --key, even without a credential; the "
+        "proxy must then authenticate every request",
     )
     parser.add_argument(
         "--allow-host",
         metavar="NAME",
         action="append",
         default=[],
-        help="also accept this name in the Host header, which is checked for /metrics and for "
-        "requests without a credential (can be repeated)",
+        help="additional host name to accept for /metrics and for requests without a credential "
+        "(can be repeated)",
     )
     parser.add_argument(
         "--no-page",
@@ -135,11 +132,11 @@ def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
             )
     if not needs_credential:
         risk = (
-            "with --trust-proxy this also applies to proxied requests, so the proxy must "
+            "--trust-proxy gives proxied requests the same rights, so the proxy must "
             "authenticate every request"
             if options.trust_proxy
-            else "use --credentials-only behind a proxy or tunnel, because these cannot always "
-            "be detected"
+            else "if you run a proxy or tunnel, use --credentials-only, because proxied requests "
+            "can look like local ones"
         )
         LOGGER.warning("requests without a credential have the rights of this process; %s", risk)
     hosts = *LOOPBACK_HOSTS, listen_address(options.bind)[0], *options.allow_host

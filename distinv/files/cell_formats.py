@@ -119,8 +119,7 @@ _NUMBER = re.compile(
 )
 """Matches a number as written in a cell.
 
-The possessive quantifiers keep the matching time linear. Without them, three parts of the pattern
-could compete for the same run of spaces.
+The possessive quantifiers prevent slow backtracking on long runs of spaces.
 """
 _PRICE = re.compile(r"\d{1,6}([.,])\d\d")
 
@@ -197,9 +196,9 @@ class NumberFormat:
             self._seen.add(mark)
 
     def note_price(self, text: str) -> None:
-        """Record the decimal separator used by a cell in another column, if it looks like a price.
+        """If `text` looks like a price, record its decimal separator.
 
-        Requiring two decimal places rules out sizes, shelf numbers and dates.
+        Only numbers with exactly two decimal places count as prices.
         """
         found = _PRICE.fullmatch(text.strip())
         if found is not None:
@@ -231,9 +230,9 @@ class NumberFormat:
             if not mark:
                 at = max(body.rfind("."), body.rfind(","))
                 raise InvalidQuantity(
-                    f"the quantity {text!r:.60} could mean {body[:at]}{body[at + 1 :]}, or "
-                    f"{body[:at]} and {body[at + 1 :]} thousandths; specify the decimal "
-                    "separator with decimal='.' or decimal=',' (--decimal)"
+                    f"the quantity {text!r:.60} could mean {body[:at]}{body[at + 1 :]} or a "
+                    "number with three decimal places; specify the decimal separator with "
+                    "decimal='.' or decimal=',' (--decimal)"
                 )
         whole, _, part = body.partition(mark) if mark else (body, "", "")
         digits = _without_groups(whole, text) + part

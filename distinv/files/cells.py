@@ -37,9 +37,9 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
     problem: str = ""
     """Description of the parse error, or empty if the row is well formed."""
     quoted: bool = False
-    """Whether a program seems to have written the row.
+    """Whether the row seems to be machine-generated.
 
-    This is assumed if the first cell is quoted, or if distinv exported the workbook.
+    This is true if the first cell is quoted, or if distinv exported the workbook.
     """
 
 

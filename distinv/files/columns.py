@@ -142,7 +142,10 @@ _LOTS = words_of(
     """lot lots lotno lotnumber lotserialnumber batch batchno batchnumber serial serialnumber charge
     chargennummer bin binname binlocation lagerplatz regal shelf expirydate mhd"""
 )
-"""Headings for lots, serial numbers and bins. In such files, several lines add up to one level."""
+"""Headings of lot, serial number and bin columns.
+
+A file with such a column may list an item several times, and the quantities are added up.
+"""
 
 _OTHER_COLUMNS = frozenset().union(
     *[group for column, groups in _GROUPS.items() if column != "location" for group in groups]
@@ -341,9 +344,9 @@ def _locations(
             return {}
         one, other = str(headings[at]), str(headings[amounts[0]])
         raise InvalidRequest(
-            f"column {other!r:.60} is ambiguous: it could be a total, or the stock at the "
-            f"location that column {one!r:.60} is named after. Map the column explicitly, or "
-            f"ignore it with columns={{{other!r}: ''}} (--map {other + '='!r})."
+            f"column {other!r:.60} is ambiguous: it could hold the total stock, or the stock at "
+            f"location {one!r:.60}. Map the column explicitly, or ignore it with "
+            f"columns={{{other!r}: ''}} (--map {other + '='!r})."
         )
     if not found:
         return {}

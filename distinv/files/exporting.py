@@ -1,9 +1,8 @@
-"""Assemble a consistent export from the pages of an inventory that keeps changing.
+"""Build a consistent export while the inventory keeps changing.
 
-Each page of a listing is consistent in itself, but different pages are read at different times. The
-export therefore replays all changes made since the first page. History entries record resulting
-values, so the replay yields the exact state at the last replayed seq. Rows are buffered in a
-temporary database rather than in memory.
+The inventory is read page by page, so early pages may be out of date by the end. To correct them,
+the export replays all changes made since the first page was read. Rows are buffered in a temporary
+database rather than in memory.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from distinv.files.tally import Tally
 from distinv.files.words import FRACTIONAL_UNITS
 
 PAUSE_ROWS = 5_000
-"""Number of lines between pauses, in which other tasks run and progress is reported."""
+"""Number of lines to read before pausing to report progress and let other tasks run."""
 
 
 class FirstPass:
@@ -32,9 +32,9 @@ class FirstPass:
         self.tally = tally
         self._spool = spool
         self._has_signs = False
-        """Whether any quantity may be negative, which matters for adjustments."""
+        """Whether the file may contain a negative quantity."""
         self._last_active_line = 0
-        """Number of the last line that produced a row to apply."""
+        """Number of the most recent line that was neither rejected nor ignored."""
         self._cancelled: set[str] = set()
         """References of the cancelled orders."""
         self._skips_no_code = table.columns.system is not None or (
@@ -78,7 +78,7 @@ class FirstPass:
             self._add_up(rows)
         self._spool.flush()
         if self.kind.name == "adjust" and not self._has_signs and not table.is_plain:
-            self.notes["no quantity has a minus sign, so all of them are added to the stock"] = None
+            self.notes["all quantities are positive, so the import only adds stock"] = None
 
     def _inherit_reference(self, row: Row, last: str) -> str:
         """Return the row's order reference, inheriting the previous row's if it has none."""
@@ -121,7 +121,7 @@ class FirstPass:
         return each
 
     def _note_assumptions(self, row: ImportRow) -> None:
-        """Add a note to the report if the user may have meant a value differently."""
+        """Add a note to the import report if a value is easy to misinterpret."""
         item = row.item
         if (
             item is not None

@@ -42,10 +42,7 @@ SINGLE_LOOKUPS_MAX = 200
 IN_FLIGHT_MAX = 4
 """Maximum number of batches in flight, so that sending overlaps with applying."""
 ATTEMPTS_MAX = 6
-"""Maximum number of attempts per batch.
-
-Each attempt gets the full call timeout, so together they last longer than an election.
-"""
+"""Maximum number of attempts per batch. This is enough to outlast a leader election."""
 IMPORT_ID_CHARS = 100
 """Maximum length of an import id. The id and a batch number together form an idempotency key."""
 
@@ -216,7 +213,7 @@ async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool
 
 
 async def _consume_key(backend: Backend, job: Import, number: int) -> None:
-    """Use up the idempotency key of a skipped batch. See `Import.placeholder`."""
+    """Send a no-op in place of a skipped batch, so that a rerun cannot apply the batch."""
     call = job.placeholder(number)
     if call is not None:
         with suppress(IdempotencyKeyReused):

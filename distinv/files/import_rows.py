@@ -58,7 +58,7 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     quantity: int = 0
     """The quantity: a signed change for `adjust`, or the target level for `set`."""
     written: str = ""
-    """The quantity as written in the file, if it still has to be interpreted."""
+    """Original text of the quantity, or empty if it needs no further parsing."""
     unit: str = ""
     """Unit of the quantity, as stated in the file."""
     about: Metadata = NO_METADATA
@@ -225,8 +225,9 @@ def is_cancelled(row: Row) -> bool:
     status = heading_of(str(row.values.get("status", "")).casefold().removeprefix("wc-"))
     if status.startswith(tuple(UNDECIDED)):
         raise InvalidRequest(
-            f"the status {row.values['status']!r:.60} does not show whether this order was a "
-            "sale; clear the status to import the order, or change it to 'cancelled'"
+            f"cannot tell from the status {row.values['status']!r:.60} whether this order was a "
+            "sale; clear the status to import the order, or change it to 'cancelled' to skip "
+            "the order"
         )
     return status.startswith(tuple(CANCELLED)) or not is_blank(row.values.get("cancelled"))
 
@@ -289,9 +290,9 @@ def _levels(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
 
 
 def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
-    """Build a single operation from all the rows.
+    """Build a single operation that records all the counts.
 
-    If the rows were split across commands, later counts would overwrite earlier ones.
+    Counts for the same SKU are added up. Sent separately, they would overwrite each other.
     """
     counted: dict[str, int] = {}
     for row in rows:

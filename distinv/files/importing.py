@@ -50,7 +50,7 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import ImportReport, LevelChange, Location, Shortage
 
 BATCH_ROWS = 500
-"""Rows per batch. A command of this size blocks each server's loop for about 4 ms."""
+"""Maximum number of rows per batch. A server takes about 4 ms to apply a full batch."""
 BATCH_BYTES = 256 << 10
 """Approximate size limit of a batch, well below the maximum size of a command."""
 PART_ROWS = 5_000
@@ -64,10 +64,10 @@ class Batch:
     number: int
     rows: Sequence[ImportRow]
     part: str = ""
-    """Suffix that is added to the idempotency key when a batch is too large and must be split.
+    """Suffix for the idempotency key, which identifies each part of a split batch.
 
-    Only batches of items are split. A rerun may split them differently and apply them again, which
-    is harmless.
+    Only item imports split oversized batches. A rerun may apply those items again, which is
+    harmless.
     """
 
     def halves(self) -> tuple[Batch, Batch]:
@@ -94,17 +94,14 @@ class Import:
     ) -> None:
         """Set up the import.
 
-        `keeps_problems` is passed to `Tally`. `claims` holds the caller's name and rights, or is
-        None if the caller has no credential.
+        If `keeps_problems` is true, every error message is kept. `claims` holds the name and rights
+        from the caller's credential, if there is one.
         """
         self._claims = claims
         self.kind = kind
         # Setting a level again is harmless, but a delivery must not be recorded twice.
         self.has_keys = import_id is not None or kind.name != "set"
-        """Whether batches carry idempotency keys.
-
-        Without keys, a rerun sets the same levels again.
-        """
+        """Whether batches have idempotency keys. By default, only `set` imports have none."""
         self.import_id = import_id or (table.digest if self.has_keys else token_hex(8))
         self.tally = Tally(keeps_problems=keeps_problems)
         self._table = table
@@ -118,12 +115,11 @@ class Import:
         self.preview = Preview(kind.name, checks_stock=False)
         self.has_preview = False
         self.is_rerun = False
-        """Whether an earlier run applied part of this import.
-
-        Some items in the file may have been deleted since that run.
-        """
+        """Whether an earlier run already applied part of this import."""
         self.has_id_conflict = False
-        """Whether an earlier run used this import id for different rows, which stops the import."""
+        """Whether an earlier run used the same import id for different rows. If so, the import
+        stops.
+        """
         self._seq = 0
 
     def close(self) -> None:
@@ -145,8 +141,8 @@ class Import:
     def validate(self, counted: Container[str], *, checks_stock: bool) -> None:
         """Reject the lines that have an invalid SKU, location or quantity.
 
-        A rerun does not check whether items and locations exist. `counted` holds the SKUs already
-        recorded in the stocktake.
+        When an import is repeated, missing items and locations are not reported. `counted` holds
+        the SKUs that the stocktake already has counts for.
         """
         table, names = self._table, self._names
         self._units = Units(
@@ -192,7 +188,7 @@ class Import:
             since_total += row.quantity
 
     def parts(self) -> Iterator[list[Batch]]:
-        """Yield the batches in groups, so that a worker thread can prepare one group at a time."""
+        """Yield the batches in groups of about `PART_ROWS` rows."""
         part: list[Batch] = []
         rows = 0
         for batch in self.batches():
@@ -205,7 +201,7 @@ class Import:
             yield part
 
     def unknown_levels(self, part: Iterable[Batch]) -> list[Key]:
-        """Return the existing levels that must be loaded to preview these batches."""
+        """Return the keys of the levels that the preview must load for these batches."""
         locations = self._names.new_locations
         keys = self.preview.unknown([row for batch in part for row in batch.rows])
         if not locations and not self._names.has_new:
@@ -287,14 +283,13 @@ class Import:
         return calls.together(operations, key)
 
     def placeholder(self, number: int) -> Call[Accepted] | None:
-        """Return a no-op command that uses up the idempotency key of a skipped batch.
+        """Return a no-op command to send in place of a skipped batch.
 
-        The skipped rows are written to the file of rejected lines, and the user imports that file
-        separately. A rerun must therefore not apply them. Batch number 0 marks the import as
-        started.
+        The command uses up the batch's idempotency key, so that a rerun cannot apply the skipped
+        rows. The user is expected to import those rows from a separate file. A no-op for batch 0
+        records that the import has started.
 
-        Return None for an import of items, for an import without keys, and for a file that mentions
-        no existing item.
+        Return None if the import is of kind `items`, uses no keys, or mentions no existing item.
         """
         known = next((sku for sku, item in self._names.items.items() if item is not None), None)
         if known is None or self.kind.name == "items" or not self.has_keys:
@@ -323,10 +318,10 @@ class Import:
         return ""
 
     def _rows(self) -> Iterator[ImportRow]:
-        """Yield all rows with their quantities converted to smallest units, rejecting invalid ones.
+        """Yield all rows, with each quantity converted to the item's smallest unit.
 
-        Rejected rows are yielded too. A rerun may accept them, and the batch boundaries must not
-        shift.
+        Invalid rows are marked as rejected but still yielded, so that every run forms the same
+        batches.
         """
         units, same = self._units, self._names.aliases
         for row in self._spool:
@@ -394,7 +389,7 @@ class Import:
         return evolve(batch, rows=rest) if rest else None
 
     def reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """Record the outcome of a batch whose key was already used for different rows."""
+        """Record the outcome of a batch if an earlier run sent different rows with the same key."""
         affected = _affected_keys(effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
         (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]
@@ -478,7 +473,7 @@ class Import:
             self.tally.reject(
                 row.line,
                 InvalidRequest.code,
-                "another line of this order was rejected; correct that line first",
+                "this order has an error in another line; correct that line first",
             )
 
 

@@ -37,17 +37,16 @@ class Names:
     ) -> None:
         """Start with every SKU marked as unknown.
 
-        `creates` says whether this kind of import can create missing items and locations. `create`
-        is the user's choice: True allows it, False forbids it, and None allows it unless a name
-        looks like a typo.
+        `creates` is true if this kind of import is able to create items and locations. `create` is
+        the user's --create option. If the option is None, names that look like typos are rejected.
         """
         self._creates = creates
         self._create = create
         self.items: dict[str, ItemRow | None] = dict.fromkeys(skus)
-        """The item for each SKU, or None if it has not been found.
+        """Maps each SKU to its item, or to None if no item was found.
 
-        Read only `unit`, `scale` and `discontinued` from these rows. Items with equal values in
-        these fields may share one `ItemRow`, so the other fields can be wrong.
+        Only `unit`, `scale` and `discontinued` are reliable, because similar items may share one
+        `ItemRow`.
         """
         self._shared_rows: dict[str, ItemRow] = {}
         self._found = 0
@@ -106,9 +105,9 @@ class Names:
     def validate(
         self, table: Table, *, receives: bool
     ) -> tuple[dict[str, Problem], dict[str, Problem]]:
-        """Return the problems with items and the problems with locations, each keyed by name.
+        """Return two dicts: the problems by SKU, and the problems by location.
 
-        Raises InvalidRequest if no SKU is known and another column may hold the real SKUs.
+        Raises InvalidRequest if the SKUs seem to come from the wrong column.
         """
         if table.is_export and self._create is None:
             self._create = True
@@ -139,8 +138,7 @@ class Names:
     def forbidden(self, claims: Claims) -> tuple[dict[str, Problem], dict[str, Problem]]:
         """Return the items and locations that the credential may not create or change.
 
-        The servers check permissions too, but by then part of the file would already have been
-        applied.
+        Checking this up front keeps an import from failing halfway with a permission error.
         """
         items: dict[str, Problem] = {}
         locations: dict[str, Problem] = {}
@@ -160,8 +158,8 @@ class Names:
         return items, locations
 
     def _prose_skus(self) -> frozenset[str]:
-        """Return the new SKUs that look like sentences. Return none if such SKUs are common
-        here.
+        """Return the new SKUs that look like sentences, unless such SKUs are normal in this
+        file.
         """
         found = [sku for sku in self.items if sku.count(" ") > 1 or sku.endswith(":")]
         is_usual = 3 * len(found) > len(self.items) or not all(map(self.is_new, found))
@@ -215,9 +213,8 @@ class Names:
             )
         elif guessed or is_blank(name) or (name.casefold() in YES | NO and not name.isdigit()):
             text = (
-                f"unknown location {name!r}. If it is a location, create it first. If this "
-                "column holds shelves or something else, ignore the column with --map "
-                "'HEADING='."
+                f"unknown location {name!r}. Create the location first or, if this column does "
+                "not hold locations, ignore the column with --map 'HEADING='."
             )
         else:
             return None

@@ -34,11 +34,12 @@ class Preview:
         self.needs_levels = kind == "set" or (checks_stock and kind in ("adjust", "orders"))
         self._checks_stock = checks_stock
         self._levels: dict[Key, tuple[int, int]] = {}
-        """On-hand and available quantity of each level. A `set` import keeps only the levels in
-        use.
+        """On-hand and available quantity, by SKU and location.
+
+        A `set` import discards entries that it no longer needs.
         """
         self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)
-        """Net stock change by location and SKU. Imports of kind `set` do not use this."""
+        """Net stock change by location and SKU. Empty for a `set` import."""
         self._set: list[tuple[int, str, str, int, int]] = []
         """The largest changes of a `set` import, as (size, SKU, location, before, after)."""
         self._changed = 0
@@ -114,16 +115,12 @@ class Preview:
         )
 
     def largest(self) -> list[Key]:
-        """Return the keys of the levels that change the most. Load these and pass them to
-        `changes`.
-        """
+        """Return the (SKU, location) pairs whose stock changes the most."""
         keys = ((sku, location) for location, moved in self._moved.items() for sku in moved)
         return nlargest(LARGEST, keys, key=lambda key: abs(self._moved[key[1]][key[0]]))
 
     def changes(self, levels: Iterable[LevelRow]) -> tuple[LevelChange, ...]:
-        """Return the largest changes. `levels` holds the current stock for the keys from
-        `largest`.
-        """
+        """Return the largest stock changes. The caller must first load `levels`; see `largest`."""
         if self._kind == "set":
             return tuple([LevelChange(*change[1:]) for change in self._set])
         found = [

@@ -31,10 +31,7 @@ def write_rejected(
 
 
 def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
-    """Yield the rejected rows, with order references and units filled in.
-
-    In the original file, a row may have taken these values from other lines.
-    """
+    """Yield the rejected rows, adding any order reference or unit that came from another line."""
     (reference, *_) = table.columns.cells.get("reference", (None,))
     (amount, *_) = table.columns.cells.get(table.wanted.amount, (None,))
     order = ""

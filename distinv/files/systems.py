@@ -29,9 +29,9 @@ class System:
     """Candidate headings for each distinv column. The first non-empty cell is used."""
     subject: Literal["stock", "orders"] = "stock"
     by_location: Sequence[str] = ()
-    """Prefixes of per-location headings, such as `inventory_` in `inventory_Harbour`.
+    """Heading prefixes that are followed by a location name, as in `inventory_Harbour`.
 
-    If several columns match one location, the first non-empty cell is used.
+    If a location has several columns, the first non-empty cell is used.
     """
     code_in: Literal["cell", "brackets", "bar"] = "cell"
     """Format of the SKU cell: `SKU` (cell), `[SKU] Name` (brackets) or `SKU | Name` (bar)."""

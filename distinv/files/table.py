@@ -18,13 +18,13 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN
 
 _SAMPLED_ROWS = 1_000
-"""Number of rows to sample when searching unused columns for prices and location names."""
+"""Number of rows in which the ignored columns are checked for prices and location names."""
 _READERS_MAX = 256
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
-"""Maximum length of a value that a row inherits from an earlier row.
+"""Maximum length of a value that is copied from an earlier row.
 
-Longer values are truncated to this length. The truncated value still fails validation, but checking
-it in every row is cheap.
+Longer values are truncated to save time. The limit is high enough that a truncated value is still
+rejected as too long.
 """
 
 
@@ -97,12 +97,14 @@ class RowReader:
         return ""
 
     def stray(self, cells: Sequence[Any]) -> str:
-        """Return the first text in a column without a heading, ignoring row numbers."""
+        """Return the first text found in an unnamed column. Row numbers do not count as text."""
         texts = [str(cells[at]).strip() for at in self._nameless if at < len(cells)]
         return next((text for text in texts if text and not text.isdigit()), "")
 
     def is_sum(self, values: Mapping[str, Any], cells: Sequence[Any], amount: str) -> bool:
-        """Return whether this is a totals row, with a quantity and at most a "Total" label."""
+        """Return whether this is a totals row: it has a quantity, and no text other than
+        "Total".
+        """
         if values.get("sku") or not amount or amount not in values:
             return False
         others = [cell for at, cell in enumerate(cells) if at not in self.columns.cells[amount]]
@@ -115,10 +117,10 @@ def _first(cells: Sequence[Any], positions: Sequence[int]) -> Any:
 
 
 def _by_location(row: Row, columns: Columns, cells: Sequence[Any], written: int) -> Iterator[Row]:
-    """Split a line into one row per location column.
+    """Split a line into one row per location.
 
-    `written` is the number of cells in the line. Columns beyond the end of the line are skipped. If
-    that leaves no location column, yield a single row.
+    `written` is the number of cells in the line. A short line yields rows only for the locations
+    that it has cells for, but always at least one row.
     """
     present = [each for each in columns.by_location.items() if min(each[1]) < written]
     for location, positions in present or [next(iter(columns.by_location.items()))]:
@@ -294,9 +296,9 @@ class Table:
     def _check_unused(
         self, columns: Columns, cells: Sequence[Any], other_locations: frozenset[str]
     ) -> None:
-        """Look for clues to the decimal separator in the columns that are not imported.
+        """Inspect the ignored columns for prices, which reveal the decimal separator.
 
-        Raises InvalidRequest if such a column contains a location name.
+        Raises InvalidRequest if an ignored column contains a location name.
         """
         for at in columns.unused:
             if type(cells[at]) is not str or not cells[at]:

@@ -20,7 +20,7 @@ class Tally:
         self.rejected: dict[int, str] = {}
         """Error messages of the rejected lines, by line number."""
         self.ignored: dict[int, str] = {}
-        """Reasons why lines were ignored as having no effect, by line number."""
+        """Maps the number of each ignored line to the reason why it was ignored."""
         self.invalid_orders: set[str] = set()
         """References of the orders that have an invalid line."""
         self.scans: dict[int, int] = {}
@@ -52,7 +52,7 @@ class Tally:
 
     @property
     def settled(self) -> int:
-        """Number of lines whose outcome is final."""
+        """Number of lines that have been applied, rejected or ignored so far."""
         return self.applied + self.replayed + self.count(self.rejected) + self.count(self.ignored)
 
     @property

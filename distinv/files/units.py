@@ -26,9 +26,9 @@ class Units:
     ) -> None:
         """Set up the conversion for one file.
 
-        If `in_units` is true, 25 means 25 kg for an item measured in kg. If it is None, the unit is
-        inferred from the file. `is_plain` is true if the file uses distinv's own headings.
-        Quantities in such a file are in the smallest unit by default.
+        `in_units` says whether 25 means 25 kg (True) or 25 g (False); None means detect it.
+        `is_plain` is true if the file uses distinv's own headings. Such a file defaults to the
+        smallest unit.
         """
         self._number_format = number_format
         self._items = items

@@ -28,9 +28,9 @@ MEMORY_BYTES_MAX = 2 << 30
 SHEET_ROWS_MAX = 1 << 20
 SHEETS_MAX = 256
 EXPORTED_AT = datetime(2000, 1, 1)
-"""Modification time that distinv writes into every exported workbook.
+"""Fixed modification time for exported workbooks.
 
-A different time shows that a spreadsheet program has saved the file since.
+A workbook with any other time has been saved by another program.
 """
 TOO_LARGE = (
     "its content is far larger than the file size suggests. Delete stray cells and repeated "
@@ -39,7 +39,7 @@ TOO_LARGE = (
 )
 
 _CELL_BYTES = 32
-"""Memory that calamine uses for each cell of a sheet's rectangle, even if the cell is empty."""
+"""Bytes of memory that the calamine library uses per cell, including empty cells."""
 _CHUNK_ROWS = 1_000
 
 Record: TypeAlias = tuple[Literal["export", "sheet", "rows", "error", "end"], Any]
@@ -133,7 +133,7 @@ def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) 
 
 
 def _inspect_archive(file: IO[bytes]) -> tuple[int, bool]:
-    """Return the declared unpacked size, and whether the file is an unchanged export."""
+    """Return the workbook's unpacked size, and whether it is an unmodified distinv export."""
     try:
         archive = ZipFile(file)
     except BadZipFile:  # The xls format is not compressed.

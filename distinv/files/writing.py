@@ -25,9 +25,9 @@ _CELL_CHARS_MAX = 32_767
 """Maximum length of a spreadsheet cell, in UTF-16 code units."""
 _ESCAPE = r"_x[0-9A-Fa-f]{4}|[\x00-\x08\x0b-\x1f\ufffe\uffff]"
 _MISENCODED = re.compile(rf"_x[0-9A-Fa-f]{{4}}(?:{_ESCAPE})")
-"""Matches overlapping xlsx escapes such as `_x000D_`, which xlsxwriter encodes incorrectly.
+"""Matches overlapping xlsx escape sequences, which xlsxwriter encodes incorrectly.
 
-xlsxwriter also mishandles every escape in rich text.
+An escape sequence looks like `_x000D_`. In rich text, xlsxwriter gets all of them wrong.
 """
 _SMALL = re.compile(r"0|[1-9]\d{0,8}")
 _MONTHS = frozenset(month[:3] for month in MONTHS)
@@ -35,7 +35,7 @@ _WORD = re.compile(r"[^\W\d_]+")
 
 
 class Numeral(str):
-    """A decimal number as text, which a spreadsheet is meant to read as a number."""
+    """A string that is written to a spreadsheet as a number rather than as text."""
 
     @property
     def is_exact(self) -> bool:

@@ -237,7 +237,7 @@ def _entry_points(path: tuple[tuple[str, int], ...]) -> list[tuple[EntryPoint, O
 
 
 def _with_mtime(directory: str) -> tuple[str, int]:
-    """Return a directory and its mtime, which changes when a package is installed or removed."""
+    """Return a directory and its modification time, for detecting package changes."""
     try:
         return directory, os.stat(directory or ".").st_mtime_ns
     except OSError:

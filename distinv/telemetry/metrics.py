@@ -36,7 +36,10 @@ HANGS_AFTER_S = 10
 READY_LAG_MAX = 1_000
 """Maximum lag of a ready server, in log entries. A normal lag is a few entries."""
 READY_STALL_MAX_S = 5
-"""Longest time that a ready server may wait for a commit: half the default client timeout."""
+"""A server reports that it is not ready if a commit takes longer than this.
+
+The value is half the default client timeout.
+"""
 CONNECTIONS_MAX = 16
 
 _SECOND_US = 1_000_000

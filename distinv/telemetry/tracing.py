@@ -27,10 +27,7 @@ from distinv.runtime.observers import CommandAnswered, Synced
 _TRACE_ID_BYTES = 16
 _SPAN_ID_BYTES = 8
 _SYNCS_KEPT = 64
-"""Number of recent journal syncs to remember.
-
-A small number is enough, because the server replies soon after it syncs a command.
-"""
+"""Number of recent journal syncs to remember for tracing."""
 
 
 class Tracing:
@@ -133,9 +130,8 @@ class _ServerSpans:
         span.end(wall_ns(command.end_us))
 
     def _steps(self, command: CommandAnswered) -> Iterator[tuple[str, int, int]]:
-        """Yield two child spans for a command: the journal sync, then the commit and apply step.
-
-        The first span covers the first sync that wrote the command's log entry.
+        """Yield the name, start and end of two child spans: "sync journal" and "commit and
+        apply".
         """
         for sync in self._syncs:
             if sync.index >= command.index and sync.start_us >= command.start_us:

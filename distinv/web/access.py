@@ -114,7 +114,10 @@ class Access:
         self._bearers.pop(idle).end.set()
 
     async def _serve(self, token: str, bearer: _Bearer) -> None:
-        """Keep the client for a credential open. One task must both open and close the client."""
+        """Open the client for a credential, wait until it is no longer needed, and close it.
+
+        Opening and closing must happen in the same task.
+        """
         try:
             async with bearer.client:
                 bearer.opened.set()

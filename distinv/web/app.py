@@ -309,7 +309,7 @@ async def _read_body(
 
 
 def _reject_duplicates(pairs: list[tuple[str, Any]]) -> None:
-    """Reject duplicate JSON keys. A decoder keeps only the last, which would drop an order line."""
+    """Reject duplicate JSON keys, which could otherwise cause an order line to be lost."""
     if len(dict(pairs)) < len(pairs):
         ((name, _),) = Counter([name for name, _ in pairs]).most_common(1)
         raise ValueError(f"Duplicate key {name!r:.80}: give it once, or send the lines as a list")

@@ -46,8 +46,8 @@ class Revoked:
 async def _check_credential(call: Call) -> None:
     """Raise PermissionDenied if the credential is revoked or expired.
 
-    A status request does not check this, so a query is sent instead. Every valid credential may run
-    this query, and it works without a quorum.
+    Servers do not check this for status requests, so this function sends a dummy query. The query
+    needs no rights and no quorum.
     """
     if backend_of(call.client).claims is not None:
         await backend_of(call.client).query(query_builders.resolve("-", read="local"))

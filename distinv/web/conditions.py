@@ -33,10 +33,10 @@ _OWN_TAG = re.compile(r'"(0|[1-9][0-9]{0,17})(?:\.[0-9]{1,19})?"')
 
 
 def etag_of(value: object) -> str | None:
-    """Return the ETag of an item or a level, and None for any other value.
+    """Return the ETag of an item or a level, or None for any other value.
 
-    The ETag includes a checksum, because the version alone is not enough. An expiring reservation
-    changes a level but not its version. A database that was rolled back reuses versions.
+    The ETag includes a checksum, because the content can change while the version stays the same.
+    This happens when a reservation expires or a database is rolled back.
     """
     content: tuple[object, ...]
     if isinstance(value, Level):
@@ -103,7 +103,9 @@ class Conditions:
         return [each for each in map(_version_in, self.if_match) if each is not None]
 
     def need_only_a_version(self) -> bool:
-        """Return whether these conditions can be checked with `if_version` alone."""
+        """Return whether a plain version check (`if_version`) is enough to enforce the
+        conditions.
+        """
         if self.if_match is None:
             return self.if_none_match in (None, ANY)
         bare = [_etag_of_version(each) for each in self.versions() if each]
@@ -166,7 +168,10 @@ def _mismatch(tag: str | None) -> RequestError:
 
 
 def answer_query(conditions: Conditions, response: Response) -> Response:
-    """Return the response to a GET or HEAD request, or 304 in its place. Raises RequestError."""
+    """Return `response`, or 304 if the client's copy is current.
+
+    Raises RequestError if the If-Match condition fails.
+    """
     if not conditions or response.status_code not in (200, 304):
         return response
     tag = response.headers.get("etag")
@@ -187,10 +192,10 @@ async def send_if_met(
     *,
     has_if_version: bool = True,
 ) -> T:
-    """Call `send` with an `if_version` if the conditions hold. Otherwise raise StaleVersion.
+    """Call `send` if the request's conditions hold, or else raise StaleVersion.
 
-    The version is taken from the request, never from `read`. This ensures that a retry sends
-    exactly the same command, and therefore gets the result of the first attempt.
+    `send` receives the version given in the request, not the current version. A retry therefore
+    sends an identical command and gets the original result.
     """
     versions = conditions.versions()
     if not conditions or (has_if_version and conditions.need_only_a_version()):

@@ -88,10 +88,7 @@ def _one_of(name: str, *known: str) -> Any:
 
 
 async def _read(path: Path) -> AsyncGenerator[bytes, None]:
-    """Stream an export file, then delete it.
-
-    A download cannot be resumed, because each request creates its own file.
-    """
+    """Stream a temporary export file, then delete it. Downloads cannot be resumed."""
     try:
         async with await anyio.open_file(path, "rb") as file:
             while part := await file.read(PART_BYTES):

@@ -34,9 +34,10 @@ _PROXY_HEADERS = (
 
 
 def headers_of(scope: Scope) -> Headers:
-    """Return the first value of each header, but all values of If-Match and If-None-Match.
+    """Return the request headers as a dict, which is faster than Starlette's `Headers`.
 
-    A dict is faster than Starlette's `Headers`, which scans the list on every lookup.
+    If a header is repeated, the first value wins. Repeated If-Match and If-None-Match headers are
+    joined instead.
     """
     fields = scope["headers"]
     headers = {name.decode("latin-1"): text.decode("latin-1") for name, text in fields[::-1]}
@@ -123,7 +124,10 @@ def _sign_of_proxy(scope: Scope, headers: Headers) -> str | None:
 
 
 def _needs_credential(problem: str) -> RequestError:
-    how = "`Authorization: Bearer …`, with the last line of a file from `distinv credential`"
+    how = (
+        "use `Authorization: Bearer TOKEN`, where TOKEN is the last line of a file created by "
+        "`distinv credential`"
+    )
     return RequestError(401, "credential_needed", f"{problem}: {how}.", BEARER_CHALLENGE)
 
 

@@ -52,9 +52,10 @@ def quoted(key: str) -> str:
 
 
 async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = False) -> str:
-    """Return the idempotency key without its quotes.
+    """Return the idempotency key without its surrounding quotes.
 
-    If an older release already stored the key with its quotes, return the key unchanged.
+    Older releases stored keys with the quotes. If the key is already stored that way, keep the
+    quotes.
     """
     key = unquoted(sent)
     if key != sent:
@@ -77,18 +78,17 @@ async def is_stored(client: InventoryClient, key: str) -> bool:
 class KeysInUse:
     """Tracks the idempotency keys of requests that may have been applied.
 
-    A failed request with such a key must not be reported as "not applied". The inventory client
-    guarantees this only for its own calls. It cannot see HTTP requests that are still being read,
-    and it cannot tell whether the HTTP caller received a response.
+    If a retry of such a request fails, the response must not say "not applied". The inventory
+    client does similar tracking, but it knows nothing about HTTP requests and responses.
     """
 
     def __init__(self, client: InventoryClient) -> None:
         self._client = client
         self._open = Counter[str]()
         self._applied: OrderedDict[int, None] = OrderedDict()
-        """Hashes of the keys of commands that may have been applied.
+        """Hashed idempotency keys of the commands that may have been applied.
 
-        A hash collision is harmless: the caller gets status 504 instead of 503.
+        A hash collision only changes an error status from 503 to 504, which is safe.
         """
 
     @contextmanager
@@ -116,9 +116,10 @@ class KeysInUse:
     def checked(
         self, key: str | None, error: DistinvError | RequestError
     ) -> DistinvError | RequestError:
-        """Return OutcomeUnknown if another request with this key may have been applied.
+        """Return the error to report for a failed request.
 
-        Otherwise return `error`. Call this inside a `request` block.
+        The result is OutcomeUnknown if another request with the same key may have been applied, and
+        `error` otherwise. Call this inside a `request` block.
         """
         cause = Unavailable() if isinstance(error, RequestError) and error.status == 503 else error
         if key is None or not isinstance(cause, Unavailable | PermissionDenied | VersionMismatch):

@@ -42,7 +42,10 @@ _CONDITIONS = [
         "schema": {"type": "string", "pattern": '^([*]|(W/)?"[!#-~]*"(, *(W/)?"[!#-~]*")*)$'},
     }
     for name, meaning in (
-        ("If-Match", "The response is 412 unless the resource exists and matches."),
+        (
+            "If-Match",
+            "The response is 412 if the resource does not exist or its ETag does not match.",
+        ),
         (
             "If-None-Match",
             "If the resource exists and its ETag matches, the response is 412 (304 for GET).",

@@ -100,7 +100,7 @@ class Call:
     """The Last-Event-ID header, which a browser sends to resume an event stream."""
     idempotency_key: str | None = None
     warnings: list[str] = Factory(list)
-    """Warnings to write to the log and to the response headers. They must be ASCII."""
+    """Warnings for the log and the response headers (ASCII only)."""
 
     async def send_if_met(
         self,
@@ -115,7 +115,7 @@ class Call:
         )
 
     async def send_and_warn(self, command: calls.Call[V]) -> V:
-        """Send a command, and warn if it reopens a location because `sellable` was omitted."""
+        """Send a command, and warn if it implicitly makes a location sellable again."""
         value, accepted = await backend_of(self.client).send(with_outcome(command), None)
         closed = {row.name for row in accepted.locations if not row.sellable}
         sellable = {row.name: row.sellable for row in accepted.locations}
@@ -214,7 +214,7 @@ def _in_path(call: Call, path: str) -> list[str | int]:
 
 
 def _named_after(builder: Callable[..., Any], run: T, summary: str, **takes: type) -> T:
-    """Set the name, docstring and annotations of `run`, so that `operation` can register it."""
+    """Give `run` the name, docstring and annotations that the `operation` decorator needs."""
     (result,) = get_args(get_type_hints(builder)["return"])
     run.__name__ = builder.__name__
     run.__doc__ = summary or builder.__doc__
@@ -444,7 +444,9 @@ class Outcome:
     """The outcome of a command."""
 
     outcome: Literal["applied", "refused", "none"]
-    """If this is `none`, the command had no effect, and you can retry it with the same key."""
+    """The command's outcome. `none` means that it had no effect and can be retried with the same
+    key.
+    """
     receipt: Receipt | None = None
     problem: Mapping[str, Any] | None = None
     """The error of a rejected command: its code, `detail` and any other fields."""

@@ -41,9 +41,9 @@ def error_response(rejection: RequestError) -> JSONResponse:
 
 
 def problem(error: DistinvError, *, root: str = "", compared: bool = False) -> JSONResponse:
-    """Return the problem response for an error.
+    """Return the HTTP problem response for an error.
 
-    `root` is the application's mount path. `compared` means that the request was conditional.
+    `root` is the application's mount path. `compared` is true for a conditional request.
     """
     is_stale = compared and isinstance(error, StaleVersion)
     body, status, headers = problem_of(error, 412 if is_stale else None)

@@ -140,7 +140,7 @@ class HttpProtocol(HttpToolsProtocol):
     def _reject(self, rejection: RequestError) -> None:
         """Reject an invalid request and close the connection.
 
-        The error is sent only if the client cannot mistake it for part of another response.
+        No error response is sent if another response is still in progress.
         """
         self._is_broken = True
         cycle = self.cycle

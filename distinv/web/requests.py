@@ -75,7 +75,9 @@ class ItemChange(Body):
 
 class LocationChange(Body):
     sellable: bool | None = calls.IMPLICIT_TRUE
-    """If null, a missing location is created as sellable, and an existing one is unchanged."""
+    """Whether stock can be sold from here. Null keeps the current setting (true for a new
+    location).
+    """
 
 
 class HandOver(msgspec.Struct, forbid_unknown_fields=True):
@@ -88,7 +90,7 @@ class Promotion(msgspec.Struct, forbid_unknown_fields=True):
 
 class Removal(Promotion):
     confirmed: bool = False
-    """Whether to proceed even if only one of three voters would remain."""
+    """Whether to proceed even if the cluster would shrink from three voters to one."""
 
 
 # --- bodies derived from the signatures in `calls` ------------------------------------------------
@@ -96,9 +98,9 @@ class Removal(Promotion):
 Builder: TypeAlias = Callable[..., calls.Call[Any]]
 
 _NOT_AS_IN_PYTHON = {("set_on_hand", "quantity"): "on_hand", ("adjust", "delta"): ""}
-"""Arguments whose JSON name differs from their Python name.
+"""Maps Python argument names to their JSON names, where the two differ.
 
-An empty JSON name means that the argument is not available over HTTP.
+An empty name hides the argument from the HTTP API.
 """
 _bodies: dict[str, tuple[type[Body], object]] = {}
 
@@ -125,7 +127,7 @@ def _json_type(name: str, hint: Any) -> Any:
 def body_of(builder: Builder, title: str, in_path: int) -> type[Body]:
     """Return the type of a command's request body.
 
-    The first `in_path` arguments come from the URL path, so the body omits them.
+    `in_path` is the number of leading arguments that come from the URL path instead of the body.
     """
     fields = list(_fields_of(builder).values())[in_path:]
     if not fields:

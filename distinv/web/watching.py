@@ -33,10 +33,9 @@ EVENT_STREAM = "text/event-stream"
 STREAMS_MAX = 2_000
 BATCHES_KEPT = 8
 PAUSE_PER_STREAM_S = 0.0008
-"""Extra pause between batches for each open stream.
+"""Time that each open stream adds to the pause between batches.
 
-Each batch costs one write per stream. A longer pause gives fewer, larger batches, and so fewer
-writes.
+With many streams, sending fewer and larger batches saves writes.
 """
 PAUSE_MAX_S = 0.8
 
@@ -113,7 +112,7 @@ def _event(change: Change | Progress) -> bytes:
 
 
 class _Batch:
-    """A possibly empty batch of changes, from just after `start` up to `end`."""
+    """The changes after position `start`, up to and including `end`. There may be none."""
 
     def __init__(self, shared: Watch, history: History) -> None:
         self.start = shared.token.position
@@ -122,9 +121,10 @@ class _Batch:
         self._encoded: dict[Hashable, bytes] = {}
 
     def events(self, after: HistoryPosition, own: Watch, filter_key: Hashable) -> bytes:
-        """Return the encoded events for one stream, filtered by the stream's watch `own`.
+        """Return the encoded events for one stream. `own` is the watch that holds the stream's
+        filter.
 
-        The result is cached, so streams with the same position and `filter_key` share it.
+        The result is cached for other streams with the same position and filter.
         """
         key = after, filter_key
         if key not in self._encoded:
@@ -183,8 +183,7 @@ class Feed:
     def serves(self, token: WatchToken) -> bool:
         """Return whether a stream can use this feed.
 
-        A feed is unusable if it has failed, or if it fell behind because all its streams are
-        blocked.
+        The feed must not have failed or fallen far behind.
         """
         is_read = self._fetching is not None or token.seq - self._watch.token.seq < _BEHIND_MAX
         return self.failure is None and is_read

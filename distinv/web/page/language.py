@@ -12,7 +12,7 @@ from attrs import frozen
 from distinv.model import Item
 
 _NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
-"""Matches a quantity of up to seven digits. Barcodes have eight or more, so they never match."""
+"""Matches a typed quantity. The limit of seven digits excludes barcodes, which are longer."""
 
 
 class FormError(Exception):

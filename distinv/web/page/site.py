@@ -1,8 +1,8 @@
-"""Routes of the live page, with sign-in and error handling for its views.
+"""Routes of the live page, including sign-in and error handling.
 
-The page shows the application's own copy of the stock, so a server must first confirm that the
-visitor's credential may read. Commands go through the visitor's own client, and the servers
-authorize them.
+The page reads the stock from a local copy, which has no access control. Each visitor's right to
+read is therefore confirmed with a server first. Commands are sent with the visitor's own
+credential.
 """
 
 from __future__ import annotations
@@ -37,9 +37,12 @@ from distinv.web.problems import RequestError
 View = Callable[[Visit], Awaitable[Response]]
 
 CONFIRM_EVERY_S = 1.0
-"""Interval between credential checks. A revoked credential can see the page for this long."""
+"""Interval between checks of a visitor's credential. A revocation takes effect within this time."""
 _OPEN_PAGE_S = 2.0
-"""Time after the last credential check during which a visitor's page is considered open."""
+"""Grace period for visitors when the cluster becomes unavailable.
+
+A visitor keeps access if their credential was confirmed at most this long before the outage.
+"""
 _YEAR_S = 365 * 24 * 3600
 _FIELDS_MAX = 20
 _STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "image/svg+xml"}

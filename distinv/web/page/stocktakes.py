@@ -60,9 +60,9 @@ async def stocktake(visit: Visit) -> Response:
 
 
 async def change(scanning: anyio.Lock, visit: Visit) -> Response:
-    """Handle a scan, or apply or discard the stocktake.
+    """Handle the stocktake form: record a scan, apply the stocktake, or discard it.
 
-    The `scanning` lock is held while a scan reads the current count and records the new one.
+    The `scanning` lock keeps concurrent scans from overwriting each other.
     """
     number, action, key = visit.number("id"), visit.form.get("action"), visit.form.get("key")
     last = ""

@@ -96,7 +96,8 @@ class Visit:
     def key(self, action: str) -> str:
         """Return the idempotency key for a form.
 
-        A failed form keeps its key, unless the inventory rejected the command.
+        If the form is shown again after an error, it keeps its key so that a retry is safe. It gets
+        a new key if the inventory rejected the command.
         """
         again = self._status not in (404, 409, 422) and self.form.get("action") == action
         return (again and self.form.get("key")) or f"page-{secrets.token_hex(12)}"
@@ -108,9 +109,9 @@ class Visit:
     # --- responses ----------------------------------------------------------------------------
 
     def is_unchanged(self, *shown: object) -> bool:
-        """Return whether the browser already has the current version of the page.
+        """Compute the page's ETag, and return whether the browser's cached copy is still current.
 
-        This also sets the page's ETag, which is derived from `shown` and the cluster state.
+        `shown` is the data that the page displays.
         """
         stock = self.stock
         state = shown, stock.is_current, stock.leader_changes, self.language.code
