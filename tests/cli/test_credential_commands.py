@@ -150,7 +150,7 @@ def test_revoke_and_undo(shop: CommandLine) -> None:
     rejected = shop("items", "put", "MUG", "--actor", "till-7")
     assert rejected.status == 2
     assert "till-7 was revoked" in rejected.err
-    assert "check the spelling" in shop("revoke", "tlil-8").err
+    assert "If you misspelled it" in shop("revoke", "tlil-8").err
     assert [each["name"] for each in shop("revoke", "--json").json["revoked"]] == [
         "tlil-8",
         "till-7",

@@ -142,7 +142,8 @@ def test_learner_is_not_a_problem() -> None:
     )
     assert texts(found, good=False) == []
     assert texts(found, good=True)[1] == (
-        "these servers do not vote, because a cluster has an odd number of voters (at most 5): west"
+        "these servers do not vote: west. This is normal, because a cluster uses only 1, 3 or 5 "
+        "voters"
     )
 
 
@@ -265,7 +266,7 @@ def test_doctor_reports_a_cluster_that_is_not_bootstrapped() -> None:
         ((0, 3), "Their --expect values differ (unset, 3): start them all with the same value"),
         (
             (1, 1),
-            "They expect only 1: restart them with --expect set to the actual number of servers",
+            "Their --expect value (1) is too low: restart them with the actual number of servers",
         ),
         ((2, 2), "if this persists, check their logs and that they can reach each other"),
         ((0, 0), "if this persists, check their logs and that they can reach each other"),

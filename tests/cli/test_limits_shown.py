@@ -43,5 +43,5 @@ def test_status_reports_mismatched_limits(capsys: pytest.CaptureFixture[str]) ->
 def test_doctor_gives_advice_for_mismatched_limits() -> None:
     (found,) = [each for each in diagnose("shop", REPLIES) if SAID in each.text]
     assert not found.good
-    assert "Give all servers the same limits" in found.text
+    assert "Configure the same limits on all servers" in found.text
     assert not [each for each in diagnose("shop", REPLIES[1:]) if "limits" in each.text]

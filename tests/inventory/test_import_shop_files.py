@@ -244,17 +244,17 @@ REJECTED: dict[str, tuple[str, str, str]] = {
     "ambiguous decimal separator": (
         "receive",
         'sku,quantity\nMUG,"1,250"\n',
-        "could mean 1250, or 1 and 250",
+        "could mean 1250 or a number with three decimal places",
     ),
     "shelf number does not set the decimal separator": (
         "set",
         "sku;on_hand;Regal\nMUG;1.000;3.2\n",
-        "could mean 1000, or",
+        "could mean 1000 or",
     ),
     "shelves": (
         "set",
         "Artikelnummer;Lagerplatz;Bestand\nMUG;A-01-3;9\n",
-        "If this column holds shelves",
+        "if this column does not hold locations",
     ),
     "yes as a location": ("set", "sku,on_hand,location\nMUG,9,yes\n", "unknown location 'yes'"),
     "boxes in a column": (
@@ -351,7 +351,7 @@ def test_import_rejects_suspicious_lines(
     [
         ("receive", "Artikelnummer;Menge (g)\nFLOUR;250\n", "cannot find the required columns"),
         ("set", "sku,Stock (min)\nMUG,3\n", "cannot find the required columns"),
-        ("set", "sku,main,Stock\nMUG,3,3\n", "'Stock' is ambiguous: .* column 'main' is named"),
+        ("set", "sku,main,Stock\nMUG,3,3\n", "'Stock' is ambiguous: .* at location 'main'"),
         (
             "set",
             "SKU,On hand,Location ID\nMUG,2,back\n",
