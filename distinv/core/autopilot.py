@@ -34,7 +34,7 @@ class Member:
     responsive: bool = True
     """Whether the server responds."""
     healthy: bool = True
-    """Whether the server responds and holds everything that was committed a while ago."""
+    """Whether the server responds and is not lagging behind the log."""
     ready: bool = True
     """Whether the server has kept up with the log for a while."""
     leaving: bool = False
@@ -71,10 +71,11 @@ def best_voters(
 
 
 def _by_priority(members: Sequence[Member], leader: NodeId) -> list[Member]:
-    """Sort by priority for a vote: the leader, healthy servers, lagging servers, silent servers.
+    """Sort servers by how suitable they are as voters.
 
-    Lagging is not treated like silence, because on slow disks every server lags. Ties go to current
-    voters, then to the lowest ids.
+    The leader comes first, then healthy servers, lagging servers and silent servers. Ties go to
+    current voters, then to the lowest ids. Lagging servers rank above silent servers because a lag
+    may just mean slow disks.
     """
     return sorted(
         members,

@@ -35,7 +35,9 @@ servers propose at once.
 """
 _DOUBLINGS_MAX = 12
 _WINDOW_STEPS = 6
-"""Number of steps in the discovery window. A process pause of any length uses up one step."""
+"""The discovery window is counted in this many steps, so that a paused process cannot skip the
+whole window.
+"""
 
 
 @define
@@ -133,12 +135,10 @@ class Bootstrap:
         self._propose_at = now + self._step_us
         """Time of the next attempt to propose, or of the next step of the discovery window."""
         self._abandoned = 0
-        """Number of proposals that this server has abandoned. The count is reset when a peer
-        reports that it has discovered this server.
-        """
+        """Number of proposals that this server has abandoned since a peer last discovered it."""
         self._backoff_until = now
-        """Time at which the backoff ends. The backoff keeps the bounded list of rejected proposals
-        from filling up.
+        """Earliest time of the next proposal. Rapid retries would fill up the list of rejected
+        proposals.
         """
         self._offer_at = now
         self._waiting_logged_at = 0
@@ -148,11 +148,7 @@ class Bootstrap:
 
     @property
     def cluster_id(self) -> int:
-        """Id of the cluster whose messages this server handles.
-
-        This is the id in the accepted proposal. If there is none, it is the id of the discovered
-        cluster.
-        """
+        """Id of the cluster that this server is bootstrapping or, failing that, trying to join."""
         return self.accepted.cluster_id if self.accepted is not None else self._existing
 
     @property
@@ -209,9 +205,9 @@ class Bootstrap:
     def _on_cluster(self, beacon: Beacon, now: int) -> list[BootstrapAction]:
         """Handle a beacon from an existing cluster that has our cluster name.
 
-        The server joins the first cluster that it discovers. It switches only if the first cluster
-        has been silent for a long time and the other cluster has a leader. A server that was
-        started with `joins` never switches, because it may be rejoining its former cluster after a
+        The server joins the first cluster that it discovers. It switches to another cluster only if
+        the first has long been silent and the other has a leader. The server never switches away
+        from the cluster given as `joins`, which may be the cluster that it belonged to before a
         reset.
         """
         silent = now - self._last_contact_at > self._timing.link_idle_us
@@ -224,9 +220,9 @@ class Bootstrap:
         return []
 
     def wait(self, now: int) -> None:
-        """Postpone proposing, because an incompatible server with this cluster name is present.
+        """Postpone bootstrapping while an incompatible server uses the same cluster name.
 
-        A cluster must not be bootstrapped either with that server or without it.
+        That server can neither join the new cluster nor safely be left out.
         """
         self._propose_at = max(self._propose_at, now + self._peer_timeout_us)
 
@@ -264,8 +260,8 @@ class Bootstrap:
             return [
                 LogMessage(
                     "warning",
-                    f"rejected a proposal for a cluster with {len(proposal.voters)} voters, "
-                    f"because expect={self._expect} requires {self._odd(self._expect)} voters",
+                    f"rejected a proposal: it has {len(proposal.voters)} voters, but "
+                    f"expect={self._expect} requires {self._odd(self._expect)}",
                 ),
                 *self._reject(source, cluster_id),
             ]
@@ -440,8 +436,8 @@ class Bootstrap:
     def _rejections_full(self) -> bool:
         """Return whether the list of rejected proposals is full.
 
-        If so, the server must not accept a proposal either, because it may have to reject that
-        proposal permanently later.
+        A server with a full list must not accept proposals either. It may have to abandon an
+        accepted proposal later, and would have no room to record that rejection.
         """
         return len(self._rejected) >= self._limits.bootstrap_rejections_max
 

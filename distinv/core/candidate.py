@@ -64,8 +64,10 @@ class Candidate:
         self._give_up_at = node.now + node.timing.campaign_us
         self._retry_at = node.now + node.timing.retry_us
         self._denied_retry_us = node.timing.retry_us // 16
-        """Retry delay after a denied pre-vote, doubled each time. It starts short because the
-        denying server may be about to suspect the leader.
+        """Delay before retrying a denied pre-vote. It doubles with each retry.
+
+        The first delay is short, because the other voters may notice the leader's failure a moment
+        later.
         """
         self._heartbeat_at = node.now
         """Time of the next heartbeat during synchronization."""
@@ -119,8 +121,8 @@ class Candidate:
                 self._give_up(f"{self._node.name_of(source)} is still in contact with a leader")
 
     def _plausible(self, ballot: Ballot) -> Ballot:
-        """Return `ballot` if its term is plausible. If the term is far too high, return the highest
-        known ballot instead.
+        """Return `ballot`, or the highest known ballot if the term of `ballot` is implausibly
+        high.
         """
         return ballot if ballot.term <= self._highest.term + TERM_JUMP_MAX else self._highest
 
@@ -146,7 +148,9 @@ class Candidate:
         return Prepare(self.ballot, self._ordered_by, self._node.voters_index)
 
     def _prepare_new_voters(self, sets: VoterSets) -> None:
-        """Send `Prepare` to voters that are listed in a promise but not in the local log."""
+        """Send `Prepare` to any voters that this candidate has only just learned about from a
+        promise.
+        """
         node = self._node
         for peer in members(sets):
             if peer not in self._asked and peer != node.self_id:
@@ -209,8 +213,9 @@ class Candidate:
     def _sets_of(self, promise: Promise) -> VoterSets:
         """Return the voter sets in which the candidate needs a majority.
 
-        The sets come only from `promise`, never from older logs. An old set is left out if any
-        server reports that the exact entry that replaced the set is committed.
+        The sets come only from `promise`, never from older logs. An old set is no longer needed
+        once the next set is committed. Any server may report that commit, but the index and ballot
+        of the entry must match exactly.
         """
         committed = [
             (each.index, each.ballot)
@@ -328,7 +333,7 @@ class Candidate:
         elif node.log.last == target:
             node.become_leader(self.ballot, self._promises)
         else:
-            self._give_up("the fetched log ends at a different position than the voter reported")
+            self._give_up("the fetched log does not end where the voter said it would")
 
     # --- other events -------------------------------------------------------------------------
 

@@ -41,7 +41,7 @@ class WallClock:
         """A change of more than `skew_us` is treated as a jump."""
         self._skew_us = skew_us
         self.offset_us = 0
-        """The accepted offset."""
+        """The wall clock's offset that is currently in use."""
         self.raw_us = 0
         """The actual offset, which differs from `offset_us` until a jump is accepted."""
         self._known = False
@@ -89,9 +89,10 @@ class WallClock:
 
 
 _RATE_NUMERATOR, _RATE_DENOMINATOR = 9, 10
-"""Log time advances by nine seconds for every ten seconds of monotonic time. No clock runs 10 %
-fast, so nothing expires early, and it does no harm if a ten-minute reservation lasts eleven
-minutes.
+"""Log time advances at 90 % of the speed of the monotonic clock.
+
+The margin ensures that nothing expires early, even if that clock runs fast. Expiring a little late
+is harmless.
 """
 
 

@@ -29,7 +29,7 @@ def on_other_cluster(node: Replica, event: OtherClusterFound) -> None:
         return
     if role.gate.may_append(EntryKind.DISSOLVED):
         node.log_message(
-            "dissolving this cluster, which holds no client data, in favor of cluster "
+            "dissolving this cluster (it is unused); its servers will join cluster "
             f"{event.cluster_id:016x} (server {event.server_name})",
             "warning",
         )
@@ -58,10 +58,9 @@ def _should_yield(node: Replica, event: OtherClusterFound) -> bool:
 
 
 def successor_cluster(node: Sequencer) -> Successor | None:
-    """Return the cluster that replaces this dissolved cluster.
+    """Return the cluster that replaces this dissolved cluster, or None if it is too early to leave.
 
-    Return None if the dissolution has not been applied, or if this server must still inform its
-    followers.
+    The server must first apply the dissolution. A leader must also inform its followers.
     """
     entry = node.log.dissolved
     if entry is None or node.applied < entry.index:

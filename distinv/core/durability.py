@@ -25,7 +25,7 @@ class _Pending:
 
 
 class Durability:
-    """Pending writes, held effects, and the last durable index of the current log."""
+    """Tracks which writes have reached the disk, and delays the effects that depend on them."""
 
     def __init__(self, durable_index: int, hung_us: int) -> None:
         """Create the tracker. The estimate of the disk's speed ignores writes that take `hung_us`
@@ -69,14 +69,14 @@ class Durability:
     def truncated(self, index: int) -> None:
         """Record that the log was truncated after `index`.
 
-        Pending writes no longer make any later index durable.
+        Pending writes may still contain the dropped entries, which must not count as durable.
         """
         self.durable_index = min(self.durable_index, index)
         for pending in self._pending:
             pending.last_index = min(pending.last_index, index)
 
     def installed(self, index: int) -> None:
-        """Note that a snapshot made everything up to `index` durable, regardless of pending writes.
+        """Record that an installed snapshot has made the log durable up to `index`.
 
         If the log diverges from the snapshot, `truncated` must be called first.
         """

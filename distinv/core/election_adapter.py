@@ -40,7 +40,7 @@ class ElectionAdapter:
         self._self_id = self_id
         self._gap_us = timing.heartbeat_us
         self.members: tuple[NodeId, ...] = ()
-        """The members of the active voter sets, as last reported to the plugin."""
+        """The voters that the plugin was last told about."""
         self._next_nomination = 0
         self._not_before = 0
         """Earliest time of the next `on_deadline` call, whatever deadline the plugin requests."""

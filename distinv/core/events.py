@@ -16,8 +16,8 @@ from distinv.wire.messages import Beacon, Message
 
 
 class _Value(msgspec.Struct, frozen=True):
-    """Base class of events and effects. Thousands are created per second, and attrs would be three
-    times slower.
+    """Base class of events and effects. It uses msgspec, which creates objects three times faster
+    than attrs.
     """
 
 
@@ -46,12 +46,12 @@ class ProtocolReported(_Value, frozen=True):
     source: NodeId
     protocol: int
     server_name: str = ""
-    """Name of the server. It is empty if the report came from a handshake, because clients send
-    handshakes too.
+    """Name of the server, or "" if the report came from a handshake, whose sender might be a
+    client.
     """
     proved: bool = True
-    """Whether a handshake has confirmed the version. An unconfirmed beacon may be a replay, so it
-    cannot raise the recorded version.
+    """Whether the version comes from a handshake. Beacons can be replayed, so a beacon alone never
+    raises the recorded version.
     """
 
 
@@ -103,7 +103,7 @@ class Submit(_Value, frozen=True):
 
 
 class Tick(_Value, frozen=True):
-    """Request to advance the log time to `due_us`, when something expires.
+    """Request to advance the log time to `due_us`, the time of the next expiry.
 
     The request is ignored if another write is about to advance the log time.
     """
@@ -267,10 +267,10 @@ class NotAppended(_Value, frozen=True):
 
 
 class DropSubmissions(_Value, frozen=True):
-    """Reject the commands that the server has accepted but not yet submitted to the log.
+    """Reject the accepted commands that have not been submitted to the log yet.
 
-    The server stopped serving after it accepted these commands. They must be rejected even if the
-    server resumes within this turn.
+    This effect is emitted when the server stops serving. It applies even if the server resumes
+    within the same turn.
     """
 
 

@@ -21,7 +21,9 @@ _SCORE_MAX = 4
 
 
 class LocalHealth:
-    """A score of this process's punctuality, from 0 (on time) to 4 (repeatedly late)."""
+    """Rates how late this process has been running its timers, from 0 (on time) to 4 (repeatedly
+    late).
+    """
 
     def __init__(self, timing: Timing) -> None:
         self._late_us = timing.heartbeat_us

@@ -27,9 +27,7 @@ from distinv.wire.messages import (
 )
 
 _PRIORITY_LEVELS = 4
-"""Number of priority levels for postponed campaigns. This limits how many servers take turns
-campaigning, even in a large cluster.
-"""
+"""A server gains priority each time it postpones its campaign, up to this many times."""
 
 
 class Follower:
@@ -53,15 +51,13 @@ class Follower:
             self._schedule_campaign(grace_us)
         self._probe_at = 0
         self._promise_pending = node.promise_write_id > node.durability.durable_write_id
-        """Whether a promise to a candidate is still waiting to become durable, and so has not been
-        sent.
-        """
+        """Whether this server is still writing a promise to disk before sending it."""
 
     def _watchdog_from(self, start: int) -> int:
-        """Return a random watchdog deadline, whose range grows with each failed campaign.
+        """Return a random time for the fallback campaign.
 
-        The deadline allows for one write, because the election's nominee must persist its own
-        promise before it contacts other servers.
+        The range of times grows with each failed campaign. The time includes one disk write,
+        because a nominated server must store its own promise before it contacts other servers.
         """
         node = self._node
         span = node.timing.watchdog_us << min(node.campaigns.failed, 2)
@@ -72,8 +68,8 @@ class Follower:
         """Schedule a fallback campaign, in case the election plugin produces no leader.
 
         If another server is already campaigning, this server waits until that campaign times out.
-        Servers that have waited more often go first. Without this rule, servers that cannot win
-        could block a better candidate forever.
+        The more often a server has waited, the sooner it campaigns afterwards. Otherwise servers
+        that cannot win could block a better candidate forever.
         """
         node = self._node
         campaign_at = self._watchdog_from(node.now + grace_us)
@@ -215,9 +211,9 @@ class Follower:
             self._ack_due = self._node.durability.durable_index < self.verified
 
     def _extend_candidate_time(self) -> None:
-        """Give the candidate more time to win when this server's promise has reached the disk.
+        """Restart the wait for the candidate once this server's promise is durable.
 
-        The promise cannot be sent any earlier.
+        The promise is only sent at that point, so the candidate could not have used it earlier.
         """
         node = self._node
         if self._promise_pending and node.promise_write_id <= node.durability.durable_write_id:
@@ -278,9 +274,7 @@ class Follower:
             return min(self._suspect_at, self._campaign_at) if self._votes() else None
         heard = node.detector.last_heard
         read = self.reads.deadline(node.timing.read_round_us)
-        assert heard is not None, (
-            "the follower has a leader but has never received a message from it"
-        )
+        assert heard is not None, "the follower has never received a message from its leader"
         at = max(self._probe_at, heard + node.timing.probe_after_us)
         suspect_at = node.detector.deadline()
         if suspect_at is not None and suspect_at < at:
@@ -290,7 +284,7 @@ class Follower:
     @property
     def _campaign_at(self) -> int:
         campaign_at = self._node.campaigns.campaign_at
-        assert campaign_at is not None, "waiting for a leader without a watchdog deadline"
+        assert campaign_at is not None, "the follower has no leader, but no campaign is scheduled"
         return campaign_at
 
     def _votes(self) -> bool:

@@ -54,14 +54,14 @@ from distinv.wire.messages import (
 )
 
 WRITES_IN_FLIGHT_MAX = 1
-"""Maximum number of concurrent batch writes. The next batch forms while the previous batch syncs,
-so allowing more writes would only make each batch smaller.
+"""Maximum number of batches that are written at the same time.
+
+Commands accumulate while a write is in progress. More concurrent writes would only split them into
+smaller batches.
 """
 _MIN_TENURE_WRITES = 8
-"""Minimum duration of a leadership, measured in disk writes.
-
-During this time, a leader that has a majority does not start a new ballot just to gain one more
-follower.
+"""A new leader with a majority keeps its ballot for at least the time of this many disk writes,
+even if a follower rejects that ballot.
 """
 
 
@@ -73,7 +73,7 @@ class Leader:
         self.serving = False
         """Whether the no-op is committed and applied, so that clients may be served."""
         self.leavers_known_at = 0
-        """Time by which this leader can expect to know which servers want to leave."""
+        """Time by which any server that wants to leave should have told this leader."""
         self._noop_index = node.log.last_index + 1
         self._peers: dict[NodeId, FollowerProgress] = {
             peer: FollowerProgress(
@@ -85,8 +85,9 @@ class Leader:
         }
         self._heartbeat_at = node.now
         self._next_check_at = node.now + node.timing.heartbeat_us
-        """Time of the next periodic check of the followers. It is separate from the heartbeat
-        timer, because every read sends its own heartbeats and so postpones that timer.
+        """Time of the next periodic check of the followers.
+
+        The check cannot use the heartbeat timer, because frequent reads keep resetting that timer.
         """
         self._queue: list[LogCommand] = []
         self.transfer = LeadershipTransfer(node, self)
@@ -103,7 +104,10 @@ class Leader:
         self._since = node.now
 
     def start(self) -> None:
-        """Append the no-op. It reuses the log's last timestamp, because no clock is trusted yet."""
+        """Append the leader's initial no-op entry.
+
+        The leader cannot trust its clock yet, so the no-op reuses the previous entry's timestamp.
+        """
         self._append(EntryKind.NOOP, b"", self._node.log.last_time_us)
         self._send_heartbeats()
 
@@ -184,8 +188,8 @@ class Leader:
     def time_us(self) -> int:
         """The timestamp that an entry would get now.
 
-        This is the wall-clock time if the clock is trusted and log time is not ahead of it.
-        Otherwise it is the log time, which always advances.
+        If the wall clock is trusted, this is the later of wall-clock time and log time. Otherwise
+        it is the log time.
         """
         node = self._node
         log_time_us = max(node.log.last_time_us, node.log_time.at(node.now))
@@ -504,9 +508,10 @@ class Leader:
     def _has_quorum_without_lost(self) -> bool:
         """Return whether the leader has a quorum, not counting followers that lost their links.
 
-        Such a follower may have a rolled-back disk, and gives up its vote when the leader reveals
-        this. The leader needs a quorum to reassign that vote to the follower's new id, so it
-        reveals nothing without a quorum.
+        Such a follower may have restarted from an older copy of its disk. To detect this, the
+        leader reminds the follower of what it has acknowledged. A follower that has lost data then
+        gives up its vote and takes a new id. Giving the vote to the new id requires a quorum, so
+        the leader sends the reminder only if it has a quorum.
         """
         certain = [
             peer
@@ -592,15 +597,15 @@ class Leader:
         return progress is not None and now - progress.last_heard <= quorum_us
 
     def is_replaced(self, peer: NodeId) -> bool:
-        """Return whether a new server has replaced the peer.
+        """Return whether a new server has replaced the peer, so that the leader need not wait for
+        it.
 
         A peer counts as replaced if it is silent and exactly one newer server has the same name.
-        This happens when a container has no volume, or when a server had to take a new id. The
-        leader then need not wait for the old id to return.
+        For example, a container without a volume keeps its name but gets a new id when it restarts.
 
         If the new server joined with an empty log, the peer counts as replaced at once. Otherwise
-        the two names may match by coincidence, so the peer gets enough time to restart. A wrong
-        guess is harmless, because a peer that returns becomes a learner.
+        the names may match by coincidence, so the leader first gives the peer time to restart. A
+        wrong guess is harmless, because the peer can return as a learner.
         """
         progress, name = self._peers.get(peer), self.name_of(peer)
         if progress is None or self.reaches(peer):
@@ -631,13 +636,13 @@ class Leader:
     def on_ballot_rejected(self, source: NodeId, message: BallotRejected) -> None:
         """Handle a peer that has promised a higher ballot.
 
-        Step down if the peer is in contact with another leader. Otherwise prepare a ballot above
-        its promise.
+        Step down if the peer is in contact with another leader. Otherwise campaign again with an
+        even higher ballot.
         """
         node = self._node
         if message.leader not in (0, node.self_id):
             node.log_message(
-                f"{node.name_of(NodeId(message.leader))} is the leader of a later term"
+                f"{node.name_of(NodeId(message.leader))} has become leader in a later term"
             )
             node.become_follower(None, self.ballot)
             return
@@ -658,8 +663,8 @@ class Leader:
         """Return whether the leader may postpone starting a new ballot.
 
         It may do so if it was elected recently and a quorum accepts its current ballot. A new
-        ballot takes two disk writes, and no client is served meanwhile. Without the delay, a server
-        that keeps restarting could end every leadership on slow disks as soon as it began.
+        ballot interrupts service for two disk writes. On slow disks, a server that keeps restarting
+        could otherwise force one new ballot after another.
         """
         node = self._node
         willing = [

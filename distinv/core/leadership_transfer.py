@@ -42,9 +42,9 @@ class LeadershipTransfer:
     def timeout_us(self) -> int:
         """Timeout for each phase of the transfer: catching up, and campaigning.
 
-        Queued commands can be two writes behind, and the promises take two more writes. Write times
-        are estimated from the local disk. A successor that has failed to take over may have a
-        slower disk, so each failure doubles the timeout, up to a factor of eight.
+        The timeout allows for four disk writes: two for queued commands and two for promises. It
+        assumes that the successor's disk is as fast as the local disk. In case that is wrong, each
+        failed transfer doubles the timeout, up to a factor of eight.
         """
         node = self._node
         failed = 0 if self.target is None else node.transfer_backoff.times(self.target) - 1
@@ -68,10 +68,9 @@ class LeadershipTransfer:
         self.advance()
 
     def successors(self) -> list[NodeId]:
-        """Return the possible successors, which are the other members of the latest voter set.
+        """Return the other voters that could take over as leader.
 
-        Members of only the previous set do not qualify. They will lose their votes as soon as the
-        change commits.
+        Only the latest voter set counts, because voters outside it are about to lose their votes.
         """
         node = self._node
         current = node.membership.current()
@@ -106,8 +105,8 @@ class LeadershipTransfer:
     def begin_for_better_clock(self) -> None:
         """Transfer leadership to a server whose clock agrees with a majority, if there is one.
 
-        The leader first waits to learn which servers are leaving, because a leaving server would
-        transfer leadership back.
+        A server that is about to leave would hand leadership straight back. The leader therefore
+        first waits to learn which servers are leaving.
         """
         node = self._node
         sets = node.sets
@@ -135,10 +134,11 @@ class LeadershipTransfer:
                 return
 
     def _is_eligible(self, peer: NodeId) -> bool:
-        """Return whether the peer qualifies for an automatic transfer.
+        """Return whether the peer is a good target for an automatic leadership transfer.
 
-        Clients are not served during a transfer, so the peer must be responsive, keep up, not be
-        leaving, and not have just failed to take over.
+        Clients wait during a transfer, so it should be likely to succeed. The peer must be
+        responsive and up to date. It must not be leaving, and must not have failed a recent
+        transfer.
         """
         node, progress = self._node, self._leader.progress_of(peer)
         assert progress is not None, "the leader has no progress record for a voter"

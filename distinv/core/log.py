@@ -46,9 +46,7 @@ class Log:
         self._positions: list[Position] = []
         self._times_us = array("Q")
         self._bytes = array("Q")
-        """Running total of the payload bytes at each entry. The total includes compacted
-        entries.
-        """
+        """Cumulative payload size up to each entry, in bytes, including compacted entries."""
         self._bodies: dict[int, Entry] = {}
         self._body_bytes = 0
         self._oldest_body = self.base.index + 1
@@ -61,8 +59,8 @@ class Log:
         self.voter_indexes: tuple[int, ...] = () if base is None else (base.voters_index,)
         """Indexes of the entries that define a voter set, in ascending order.
 
-        This includes the voter set that applies at the start of the log. Every change creates a new
-        tuple.
+        The first index belongs to the set in effect at the start of the log. The tuple is replaced
+        on every change.
         """
 
     def voters_at(self, index: int) -> VoterSet:
@@ -71,9 +69,7 @@ class Log:
         if base is not None and index == base.voters_index:
             return base.voters
         entry = self._bodies.get(index)
-        assert entry is not None, (
-            "a voter entry is missing from memory, but voter entries must never be evicted"
-        )
+        assert entry is not None, "a voter entry was unexpectedly evicted from memory"
         return decode_voters(entry.payload)
 
     def base_at(self, index: int) -> BaseRecord:
@@ -232,10 +228,10 @@ class Log:
             self._oldest_body += 1
 
     def guess_match(self, index: int, ballot: Ballot) -> int:
-        """Return the highest index at which this log may match a log that has `ballot` at `index`.
+        """Return the highest index at which this log may still match another log.
 
-        This is the index of the last local entry at or before `index` whose ballot is not above
-        `ballot`. All later entries certainly differ (Raft, section 5.3).
+        The other log has an entry with `ballot` at `index`. Ballots never decrease along a log, so
+        local entries with a higher ballot cannot match and are skipped (Raft, section 5.3).
         """
         guess = min(index, self.last.index)
         while guess > self.base.index:

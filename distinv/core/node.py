@@ -86,8 +86,8 @@ class Node(Replica):
 
     def _take_first_role(self) -> None:
         self._deadline: int | None = None
-        """Cached deadline. While `_deadline_known` is true, it is never later than the actual
-        deadline.
+        """Cached deadline, valid while `_deadline_known` is true. It may be early, but never
+        late.
         """
         self._deadline_known = False
         self._checked = 0
@@ -130,9 +130,9 @@ class Node(Replica):
         return min(due, election)
 
     def own_deadline(self) -> int | None:
-        """Return the next deadline, ignoring the election plugin.
+        """Return the node's next deadline, not counting the election plugin's deadline.
 
-        A missed plugin deadline does not show that this process is running late.
+        This is used to detect process pauses. A plugin's deadline can be overdue for other reasons.
         """
         return self.role.deadline() if self.bootstrap is None else self.bootstrap.deadline()
 
@@ -163,8 +163,10 @@ class Node(Replica):
     def become_candidate(
         self, reason: str, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
     ) -> None:
-        """Start a campaign. The pre-vote is skipped in a leadership transfer (`ordered_by`), or if
-        this node was the leader.
+        """Start a campaign.
+
+        A former leader skips the pre-vote. So does the target of a leadership transfer
+        (`ordered_by`).
         """
         old = self.role
         self._leave_role(old)
@@ -191,7 +193,9 @@ class Node(Replica):
         self.leader = self.self_id
         self.leader_ballot = ballot
         self.campaigns.failed = 0
-        self.log_message(f"leading in term {ballot.term} from entry {self.log.last_index + 1}")
+        self.log_message(
+            f"elected leader in term {ballot.term}; next log entry is {self.log.last_index + 1}"
+        )
         leader = Leader(self, ballot, promisers)
         self.role = leader
         leader.start()
@@ -519,7 +523,9 @@ def _for_leader(node: Node, source: NodeId, message: Any) -> None:
 _ROUTINE = frozenset(
     {Received, Persisted, EntryApplied, Submit, EndTurn, Append, AppendAck, Heartbeat, HeartbeatAck}
 )
-"""Events and messages that never move the deadline earlier."""
+"""Frequent event and message types that do not invalidate the cached deadline. They never make the
+deadline earlier.
+"""
 
 _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Received: _on_received,

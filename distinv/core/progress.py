@@ -35,8 +35,8 @@ class FollowerProgress:
     sent: int = 0
     """Last index sent during catch-up."""
     covered: int = 0
-    """Last index of the catch-up message, if a single message was enough to carry all missing
-    entries.
+    """Index of the last entry that was resent to the follower, if all missing entries fit in one
+    message.
     """
     in_ballot: bool = False
     """Whether the follower has stored the leader's ballot on disk. A promise or any other response
@@ -58,7 +58,7 @@ class FollowerProgress:
     streams_since: int | None = None
     """Time since which the follower has kept up with every batch."""
     name: str = ""
-    """Name of a learner, or the saved name of a former voter."""
+    """The server's name, if it is a learner or a former voter."""
     served_since: int = field(init=False)
     """Time at which the follower joined, or at which this leadership began."""
     abstains: bool | None = None
@@ -102,8 +102,8 @@ class FollowerProgress:
 
 
 _TIMES_SLOWER = 3
-"""A leader's write counts as slow only if it takes this many times longer than the followers'
-writes. A factor of two is normal even on a single disk.
+"""The leader's disk counts as slow if it is this many times slower than the followers' disks.
+Smaller differences are normal.
 """
 
 
@@ -115,12 +115,10 @@ class LeaderDiskMonitor:
         self.appended_at = node.now
         """Time at which the leader appended its last entry."""
         self._measured_at = -1
-        """Append time of the entry that `_others_us` refers to."""
+        """Time at which the most recently measured entry was appended."""
         self._others_us = 0
-        """Time that the followers needed to store the last entry durably.
-
-        The measurement starts when the entry is appended. The leader's own write may start later,
-        because it can be queued behind another write.
+        """Time that the followers took to store the last entry, measured from when the leader
+        appended it.
         """
 
     def is_too_slow(self, acknowledged: Mapping[NodeId, int]) -> bool:

@@ -1,7 +1,8 @@
-"""The newest protocol version that each peer last reported.
+"""Tracks the newest protocol version that each peer supports.
 
-Every server tracks this in every role, so that a new leader knows the version of a server that is
-down. It is not persisted, because the peers may be downgraded while this server is down.
+Followers track versions too, so that a new leader already knows the version of a server that is
+down. Versions are not saved to disk, because they could be out of date after a restart: a peer may
+have been downgraded in the meantime.
 """
 
 from __future__ import annotations

@@ -76,7 +76,7 @@ class Membership:
         self._seen: tuple[int, ...] | None = None
         """The log's `voter_indexes` at the last refresh."""
         self.unknown_from = 0
-        """Index of the first voter set that may be uncommitted, as of the last `refresh` call."""
+        """Index of the first voter set that is not known to be committed. Updated by `refresh`."""
         self.sets: VoterSets = ()
         """The active voter sets."""
         self.voters: tuple[NodeId, ...] = ()

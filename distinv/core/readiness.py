@@ -1,8 +1,8 @@
 """Checks that the members of a proposed voter set are able to vote right now.
 
 The leader's information may be stale, for example after a pause or a loss of contact. A follower
-may also respond although its disk has stalled. Changing the voters at such a moment is dangerous,
-because the change cannot be undone without the new voters.
+may also respond although its disk has stalled. If the leader made such servers voters, the cluster
+could get stuck, because undoing the change would need their votes.
 """
 
 from __future__ import annotations
@@ -29,13 +29,11 @@ class Readiness:
         self._wanted: tuple[NodeId, ...] = ()
         """The voter set being checked; empty if there is none."""
         self._round = 0
-        """Number of a heartbeat round. A follower that echoes this number has responded since the
-        check began.
-        """
+        """The heartbeat round that started this check. Replies to earlier rounds do not count."""
         self._sent_at = node.now
         self._timeout_us = 0
         self._tested: tuple[NodeId, ...] = ()
-        """The voter set for which the test entry was appended. The value is kept if the leader
+        """The proposed voter set that the test entry checks. It is remembered even if the leader
         briefly considers another set.
         """
         self._test_index = 0

@@ -18,8 +18,8 @@ from distinv.entry import NodeId
 
 _DOUBLINGS_MAX = 4
 _IN_FLIGHT_MAX = 16
-"""Maximum number of unanswered requests. The retry timeout doubles each time, so this limit allows
-a response to take two seconds.
+"""Maximum number of unanswered requests. With backoff, this many retries cover about two
+seconds.
 """
 
 
@@ -69,8 +69,10 @@ class ReadRounds:
     def confirm(
         self, sets: VoterSets, rounds: Mapping[NodeId, int], self_id: NodeId
     ) -> tuple[tuple[int, ...], int] | None:
-        """Remove the reads that a quorum has confirmed. Return their ids and the index that must be
-        applied first, or None.
+        """Remove the reads that a quorum has confirmed.
+
+        Return their ids and the log index that they must wait for. Return None if there are no such
+        reads.
         """
         if not self.waiting and self.round == self._confirmed:
             return None
@@ -102,8 +104,8 @@ class ReadIndexRequests:
         self._dequeued = 0
         """Total number of reads that have left the queue."""
         self._in_flight: dict[int, int] = {}
-        """Maps each unanswered request to the total number of reads that had been queued when it
-        was sent.
+        """Records, for each unanswered request, how many reads had been queued so far. The response
+        serves only those reads.
         """
         self._number = 0
         self._sent_at = 0
@@ -143,9 +145,7 @@ class ReadIndexRequests:
         return self._sent_at + self._timeout_us(interval_us) if in_progress else None
 
     def on_response(self, number: int, now: int) -> tuple[int, ...]:
-        """Remove and return the reads that can be served now that request `number` has been
-        answered.
-        """
+        """Remove and return the reads that were waiting for the response to request `number`."""
         until = self._in_flight.pop(number, None)
         if until is None:
             return ()

@@ -62,27 +62,27 @@ class Reconfiguration:
         self._since = node.now
         self._next_check_at = node.now + node.timing.autopilot_us
         self._commits = deque([(node.now, node.log.last_index)])
-        """Samples of (time, commit index), taken at each heartbeat during the last second.
+        """The commit index at each heartbeat of the last second, as (time, index) pairs.
 
-        A follower is keeping up if it has durably stored the log up to the oldest sample.
+        A follower is keeping up if it has stored everything that was committed a second ago.
         """
         self._readiness = Readiness(node, leader)
         self.requests: list[_VoteRequest] = []
         self._transfers: list[int] = []
         """Ids of the requests that are waiting for a leadership transfer to finish."""
         self._unconfirmed: set[NodeId] = set()
-        """Servers whose removal the operator has not confirmed. They are removed only if enough
-        voters remain.
+        """Servers that the operator asked to remove without `--yes`. They are removed only if
+        enough voters remain.
         """
         self._deferred: set[NodeId] = set()
         """Servers that could not be removed yet. The leader answered their removal requests with
         "not_yet".
         """
         self._requested_votes: dict[NodeId, bool] = {}
-        """Maps a server to whether an operator wants it to vote.
+        """The changes that operators have requested, by server: True to promote, False to remove.
 
-        The leader forgets a server that falls silent. Later leaders learn of a removal from the
-        removed server, through `HeartbeatAck.abstains`.
+        A request is forgotten if its server falls silent. A removed server reports its own removal
+        to later leaders, through `HeartbeatAck.abstains`.
         """
 
     # --- requests -----------------------------------------------------------------------------
@@ -132,8 +132,8 @@ class Reconfiguration:
         if not votes and not self._others_than(server):
             # The "not_yet" below gives learners time to discover a new leader.
             no_voter_left = (
-                "no other server could vote, so the cluster cannot exist without this server. "
-                "Start another server first, or simply stop this one"
+                "cannot remove the only server that can vote. Start another server first, or "
+                "simply stop this one"
             )
             return no_voter_left if self._settled else "not_yet"
         if votes and server not in self._voting():
@@ -155,10 +155,7 @@ class Reconfiguration:
             self._leader.name_of(each.node) for each in others if each.votes and not each.healthy
         ]
         if silent:
-            odd += (
-                f"; or remove {silent[0]}, which is not keeping up, so that this server can take "
-                "its vote"
-            )
+            odd += f"; or remove the lagging voter {silent[0]} so that this server can replace it"
         return odd if self._settled else "not_yet"
 
     def _would_leave_too_few(self, request: VoteChange) -> bool:
@@ -228,8 +225,9 @@ class Reconfiguration:
 
     @property
     def _appended_twice(self) -> bool:
-        """Whether the latest voter set is in the log twice. The second entry proves that the first
-        is committed.
+        """Whether the latest voter set has been appended a second time.
+
+        The leader repeats a set only after committing it, so the repetition proves the commit.
         """
         log = self._node.log
         last = [log.voters_at(index).ids for index in log.voter_indexes[-2:]]
@@ -370,9 +368,9 @@ class Reconfiguration:
         return self._requested_votes.get(server) is False
 
     def wants_to_leave(self, server: NodeId) -> bool:
-        """Return whether the server is leaving or is expected to ask again.
+        """Return whether the server is leaving, or has asked to leave and was told to retry.
 
-        A new leader postpones some requests to leave until it has discovered the learners.
+        A new leader gives that answer while it is still discovering the learners.
         """
         return self.is_leaving(server) or (server in self._deferred and not self._settled)
 
@@ -440,7 +438,7 @@ class Reconfiguration:
         return progress is not None and self._leader.reaches(server) and not progress.abstains
 
     def _is_known_committed(self) -> bool:
-        """Return whether a majority of the voters knows that their set is committed."""
+        """Return whether a majority of the voters knows that the latest voter set is committed."""
         node = self._node
         index = node.log.voter_indexes[-1]
         knowing = [peer for peer in self._leader.peers if self._leader.commit_of(peer) >= index]
@@ -454,10 +452,10 @@ class Reconfiguration:
         self._requested_votes.pop(peer, None)
 
     def on_abstains(self, peer: NodeId) -> None:
-        """Handle a report in which a peer says whether it abstains from voting.
+        """Handle a peer's report of whether it abstains from voting.
 
-        The leader may then forget the admin request about this peer, because the peer remembers the
-        outcome.
+        A removed peer remembers its own removal, so the leader can now forget the completed admin
+        request.
         """
         self._settle_requests()
         if peer not in self._voting() and not any(each.server == peer for each in self.requests):

@@ -40,7 +40,8 @@ from distinv.wire.messages import BallotRejected, Promise
 _DOUBLINGS_MAX = 3
 """Maximum number of times that the campaign timeout doubles.
 
-A campaign needs two round trips and two disk writes. A write may take a second (`disk_stall_us`).
+The longest timeout must cover two round trips and two slow disk writes of a second each
+(`disk_stall_us`).
 """
 
 
@@ -53,20 +54,19 @@ class Campaigns:
     late_until: int
     """Earliest time at which this node may campaign after its process was paused.
 
-    The delay gives the node time to hear from a leader. Further pauses do not extend the delay,
-    because slow machines would then never elect a leader.
+    The delay gives the node time to hear from a leader. Further pauses do not extend the delay. If
+    they did, machines that pause often would never elect a leader.
     """
     failed: int = 0
     """Number of failed campaigns, by this node and by others."""
     campaign_at: int | None = None
-    """Time at which this node campaigns if there is still no leader.
+    """Time at which this node will campaign if there is still no leader, or None if no campaign is
+    scheduled.
 
-    The time is reset to None when the node campaigns or when a leader replicates an entry.
+    It is cleared when the node campaigns or when a leader replicates an entry.
     """
     waited_for: int = 0
-    """Number of times that this node has postponed its scheduled campaign for another server's
-    campaign.
-    """
+    """Number of times that this node has postponed its campaign to let another server go first."""
     forfeited: bool = False
     """Whether this node has already forfeited a campaign to a more up-to-date server."""
 
@@ -164,10 +164,10 @@ class Replica(Sequencer):
         self.random = startup.random
         self.preempt = preempt
         self._abstains_from: int | None = None
-        """Log index of the voter set in which an operator removed this server, or None.
+        """Index of the log entry that removed this server at an operator's request, or None.
 
-        The server abstains from voting until an operator adds it again. The index is not saved to
-        disk, because restarting a server signals that it should be used again.
+        The server does not vote until an operator adds it again or restarts it. The index is
+        deliberately kept only in memory, so that a restart clears it.
         """
         self.sets: VoterSets = ()
         """The active voter sets (invariant 5)."""
@@ -265,9 +265,9 @@ class Replica(Sequencer):
 
         The ballot must belong to `source` (invariant 1), and its term must not be too far ahead.
 
-        If the term is too far ahead, a server without a leader advances its own promise by
-        `TERM_JUMP_MAX` terms. The promised ballot belongs to no server. These steps let a new or
-        long-absent server catch up with the cluster's term.
+        A new or long-absent server may really be that far behind, so it catches up in steps. If it
+        has no leader, each such ballot raises its promise by `TERM_JUMP_MAX` terms. That promise is
+        for a ballot that no server owns.
         """
         if ballot.node != source:
             return False
@@ -347,11 +347,10 @@ class Replica(Sequencer):
             self.emit(MembersChanged())
 
     def wants_log(self) -> bool:
-        """Return whether this server should ask for the log, which it must do whenever it has no
-        leader.
+        """Return whether this server should ask to be sent the log, because it has no leader.
 
-        A voter must ask too, because it may have been removed without knowing it. A leader does not
-        contact a removed server unless that server asks.
+        Even a voter must ask. It may have been removed without knowing it, and then no leader would
+        contact it.
         """
         return not self.hears_leader()
 
@@ -383,9 +382,8 @@ class Replica(Sequencer):
         """Time that a campaign may take after the candidate has sent `Prepare`.
 
         The timeout includes two disk writes, because a voter may have to finish another write
-        before it can store its promise. After a failure, the base timeout doubles, but the time for
-        the writes does not. Otherwise each failed campaign could block the other servers for a
-        minute.
+        before it can store its promise. Backoff does not apply to the time for these writes. If it
+        did, a failed campaign on slow disks could block the other servers for a minute.
         """
         return self.with_writes_us(self.campaigns.with_backoff_us(self.timing.campaign_us), 2)
 

@@ -75,8 +75,9 @@ class Sequencer(ABC):
         self.membership = Membership(self.log)
         self.durability = Durability(self.log.last_index, self.dead_disk_us)
         self.commit = max(applied, min(1, self.log.last_index))
-        """The commit index. It never decreases, and no entry up to it is ever truncated (invariant
-        8). Bootstrap commits entry 1 before any log holds it.
+        """The commit index. It never decreases, and committed entries are never truncated
+        (invariant 8). Entry 1 is always committed, because bootstrap agrees on it before it is
+        written.
         """
         self.applied = applied
         self.commit_emitted = 0
@@ -140,7 +141,9 @@ class Sequencer(ABC):
 
     @abstractmethod
     def hears_quorum(self) -> bool:
-        """Return whether everything needed for a commit is reachable, with or without a leader."""
+        """Return whether this server can reach a quorum (or the shared log), even if there is no
+        leader.
+        """
 
     @abstractmethod
     def name_of(self, node: NodeId) -> str:
@@ -160,15 +163,14 @@ class Sequencer(ABC):
 
     @property
     def protocol_confirmed(self) -> bool:
-        """Whether every follower has confirmed its protocol version to the current leader.
+        """Whether every follower has reported its protocol version to the current leader.
 
-        If not, `cluster_protocol` relies on older reports. The value is valid only while this
-        server is serving.
+        If not, `cluster_protocol` may be out of date. Valid only while serving.
         """
         return True
 
     def holdouts(self) -> tuple[Holdout, ...]:
-        """Return the known members that keep `cluster_protocol` from rising. Valid only while
+        """Return the members that prevent the cluster from using a newer protocol. Valid only while
         serving.
         """
         return ()
@@ -238,10 +240,10 @@ class Sequencer(ABC):
 
     @property
     def identified(self) -> bool:
-        """Whether this server's id is durable.
+        """Whether this server's id has been stored on disk.
 
-        Until then the id must not be announced. If a crash lost it, a cluster proposed in the
-        meantime would contain a voter that does not exist.
+        The id must not be announced earlier. Other servers might propose it as a voter, and a crash
+        could then lose the id and leave that voter missing forever.
         """
         return self.identity_write_id <= self.durability.durable_write_id
 
@@ -249,8 +251,8 @@ class Sequencer(ABC):
     def may_fetch_snapshot(self) -> bool:
         """Whether it is safe to fetch another snapshot.
 
-        It is safe once the journal has durably recorded the previous snapshot. Until then, crash
-        recovery needs the previous snapshot's header, which a new fetch would overwrite.
+        A new fetch overwrites the header of the previous snapshot. Crash recovery needs that header
+        until the journal has durably recorded the previous snapshot.
         """
         return self.snapshot_write_id <= self.durability.durable_write_id
 

@@ -59,8 +59,8 @@ class Session:
 
 
 Admission: TypeAlias = Session | Skip
-"""Result of `SessionTable.admit`. A `Session` means that the command is next in that session: apply
-it, then `record` its result.
+"""Result of `SessionTable.admit`. If it is a `Session`, the caller must apply the command and then
+call `record`.
 """
 
 
@@ -128,8 +128,8 @@ class SessionTable:
         self._nonces = {session.nonce: session.id for session in ordered if not session.closed}
         self._changed: dict[int, None] = {}
         self._newest: Session | None = None
-        """The most recently used session, or None if that session has not been marked as changed
-        yet.
+        """The session that was last marked as used and changed, or None. It need not be marked
+        again.
         """
         self.due_us = 0
         """Time at which to call `expire`. No session expires earlier."""
@@ -226,10 +226,10 @@ class SessionTable:
                 self.close(state.id)
 
     def start_clock(self, now_us: int) -> None:
-        """Set the last-use time of every session to `now_us`, the first timestamp in the log.
+        """Mark every session as used at `now_us`, when the log gets its first real timestamp.
 
-        Log time is 0 until the leader trusts a clock. Without this step, the jump from 1970 to the
-        present would expire every session.
+        Log time is 0 until the leader trusts a clock. Without this step, every session would appear
+        to have been idle since 1970 and would expire.
         """
         for state in self._sessions.values():
             state.used_us = now_us

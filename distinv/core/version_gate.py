@@ -1,12 +1,12 @@
-"""The version gate, which restricts what a leader may append so that rolling upgrades are safe.
+"""The version gate keeps rolling upgrades safe by restricting what a leader may append.
 
-An entry kind introduced by a newer protocol version is not appended until every server that will
-store it is known to support that version. This includes every member of every active voter set, and
-every learner. A member is assumed to support the version that it last reported to this process (see
-`protocols.py`), or the oldest version if it has reported none.
+The leader appends a new kind of entry only when it knows that every server supports it. This
+includes every member of every active voter set, and every learner. The leader relies on the version
+that each server last reported to it (see `protocols.py`). Without a report, it assumes the oldest
+version.
 
-A server that still encounters an unknown entry kind, because it was downgraded, stops (see
-`Log.append`). Otherwise its state would diverge from that of the other servers.
+A downgraded server may still encounter an entry that it cannot read. That server stops (see
+`Log.append`), because its state would otherwise diverge from the other servers.
 """
 
 from __future__ import annotations

@@ -32,7 +32,8 @@ def was_removed(node: Replica, source: NodeId, voters_index: int) -> bool:
     """Return whether `source` appears to have been removed from the cluster.
 
     That is the case if the local log does not list `source` as a voter, and `source` has no newer
-    voter set. Such a server is ignored, because it could otherwise disrupt the cluster forever.
+    voter set. A removed server's campaigns are ignored, because they could disrupt the cluster
+    forever.
     """
     own = node.voters_index
     return own > 0 and voters_index <= own and not node.is_voter(source)

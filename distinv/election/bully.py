@@ -128,8 +128,8 @@ class Bully:
         self._nominee: NodeId | None = None
         """The announced winner that this server is waiting for. Meaningful only in WAITING."""
         self._number = context.random.getrandbits(32)
-        """The election number. It starts at random, so that answers sent before a restart do not
-        match.
+        """The election number. It starts at a random value, so that a restarted server does not
+        accept answers to its old elections.
         """
         self._rounds = 0
         """Number of elections started since the last leader."""

@@ -86,7 +86,7 @@ RingMessage: TypeAlias = Token | Elected | Ack
 
 _BODY_BYTES_MAX = 64
 _NUMBER_JUMP_MAX = 2**32
-"""Election numbers increase one at a time, so a number further ahead than this is invalid."""
+"""Largest plausible increase in the election number. Numbers normally increase by one."""
 _TRIES = 3
 """Number of times that a message is sent to one successor within `election_answer_us`, since
 datagrams can be lost.

@@ -95,9 +95,9 @@ class Multicast(Protocol):
 
 
 class OnlyLinks:
-    """Marker for a strategy that only sends over each peer's link.
+    """Marks a strategy that never uses the multicast group and simply sends to each peer.
 
-    The server then does this directly, without calling the strategy.
+    The server bypasses such a strategy and sends the messages itself.
     """
 
 
@@ -106,10 +106,11 @@ class Acknowledged(Protocol):
     """Optional interface for a strategy that keeps sent messages until they have arrived."""
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> Iterable[MulticastAction]:
-        """Record that `peer` has received the messages from the first `count` calls to `on_send`.
+        """Record that `peer` has received every message sent to it in the first `count` calls to
+        `on_send`.
 
-        Only messages addressed to `peer` are meant. The server usually calls this method a few
-        milliseconds after sending a message, but it may skip some messages.
+        The server usually calls this method a few milliseconds after sending a message. One call
+        may cover several messages.
         """
         ...
 

@@ -25,9 +25,9 @@ PART = 1
 LAST = 2
 """Segment `number` of the stream, and the last segment of its message."""
 BEGIN = 3
-"""Tells a receiver that the next segment of this stream is segment `number`.
+"""Invites a receiver to the stream, starting at segment `number`.
 
-This frame is sent over the link. The segment may arrive over the link or by multicast.
+This frame is sent over the link. The segments may arrive over the link or by multicast.
 """
 ANNOUNCE = 4
 """Tells the multicast group that all segments below `number` have been sent. The content lists the
@@ -40,8 +40,8 @@ PROBE = 6
 HEARD = 7
 """The response to a `PROBE`, sent over the link.
 
-This frame also acts as an `ACK` for the receiver's current stream. The stream id is 0 if there is
-no current stream.
+It also acknowledges the segments received so far, like an `ACK`. The stream id is 0 if the receiver
+has not joined a stream.
 """
 
 _HEAD = Struct(">BBQQ")
@@ -52,8 +52,8 @@ RANGES_MAX = 32
 _NODE_BYTES = 8
 _COUNT_MAX = (1 << 16) - 1
 _NUMBER_MAX = (1 << 63) - 1
-"""Highest valid segment number. No real stream gets this far, and a stream that starts here cannot
-overflow 64 bits.
+"""Highest valid segment number. It leaves enough headroom that counting further cannot overflow 64
+bits.
 """
 
 

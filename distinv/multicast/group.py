@@ -69,7 +69,7 @@ class GroupMulticast:
         return self._on_control_frame(source, frame, now)
 
     def _take_plain(self, source: NodeId, body: bytes) -> Iterable[MulticastAction]:
-        """Deliver a message that has no frame, and discard the receiver for the sender's stream.
+        """Deliver a plain message, which also ends the sender's stream for this server.
 
         No segment is lost, because the link has already delivered all earlier segments.
         """

@@ -19,13 +19,14 @@ from distinv.multicast.frames import ACK, LAST, Frame, encode_frame, encode_rang
 ACKS_PER_WINDOW = 8
 """Number of acknowledgements that a receiver sends per window.
 
-These acknowledgements matter only for messages that are larger than the window. For smaller
-messages, the sender relies on the acknowledgements of log entries, and polls if those are late.
+They keep the window moving during a very large message. For ordinary messages, the acknowledgements
+of log entries are enough.
 """
 _DOUBLINGS_MAX = 2
-"""Maximum number of times that the interval between requests doubles, starting from `link_nak_us`.
+"""Maximum number of times that the delay between retransmission requests doubles.
 
-The limit is low because a missing segment blocks all later segments.
+The delay starts at `link_nak_us`. It must stay short, because a missing segment blocks all later
+segments.
 """
 
 

@@ -45,9 +45,7 @@ from distinv.multicast.frames import (
 GROUPED_MIN = 2
 """Minimum number of peers for which multicast is used. For a single peer, the link is better."""
 CAUGHT_UP = 64
-"""A member counts as caught up, and may switch to multicast, when at most this many segments are in
-flight on its link.
-"""
+"""A member may switch to multicast once it is at most this many segments behind."""
 REPAIRS_MAX = 48
 """Maximum number of segments retransmitted per request. The next request covers the rest."""
 PROBES = 10
@@ -55,8 +53,8 @@ PROBES = 10
 drop them all.
 """
 EXCLUSION_DOUBLINGS = 3
-"""Sets the length of a slow peer's first exclusion from the group, which is 0.8 s. Each later
-exclusion lasts twice as long.
+"""Initial backoff exponent for excluding a slow peer from the group. The first exclusion lasts 0.8
+s.
 """
 _DOUBLINGS_MAX = 9
 """Maximum number of times that the probe interval and the exclusion time double. Both reach about a
@@ -80,10 +78,10 @@ class _Member:
     """A peer that has been invited to the stream with a `BEGIN` frame."""
 
     acked: int = 0
-    """Number of the first segment that the member may still need. Earlier segments have arrived or
-    are on their way over the link.
+    """Number of the first segment that must be kept for this member.
 
-    The value is meaningful only while the member receives segments by multicast.
+    Earlier segments have arrived or are on their way over the link. Used only while the member
+    receives by multicast.
     """
     progressed_at: int = 0
     hears: bool = True
@@ -122,9 +120,7 @@ class GroupSender:
         segment after the message.
         """
         self._timed = (0, 0)
-        """The number and send time of the message that is being used to measure the acknowledgement
-        delay.
-        """
+        """The message that is being timed until its acknowledgement, as (number, send time)."""
         self._timed_by: dict[NodeId, None] = {}
         """The members that have not yet acknowledged the message in `_timed`."""
         self._smoothed_us = 0
@@ -142,9 +138,7 @@ class GroupSender:
         """Number of probes sent since the last response from any peer."""
         self._probe_at = 0
         self._exclusions: dict[NodeId, tuple[int, int]] = {}
-        """For each peer that was dropped from the group, how often it was dropped and when its
-        current exclusion ends.
-        """
+        """Maps each excluded peer to (number of exclusions, end of the current exclusion)."""
         self._logged_working: bool | None = None
         """Whether multicast was working according to the last log message. None means that nothing
         has been logged yet.
@@ -284,9 +278,7 @@ class GroupSender:
             actions.append(Unicast(peer, self._kept[index].frame))
 
     def _free(self) -> None:
-        """Discard the segments that have been acknowledged by every member that is served through
-        the group.
-        """
+        """Discard the segments that all multicast receivers have acknowledged."""
         if not self._grouped:
             self._forget_all()
             return
@@ -363,7 +355,7 @@ class GroupSender:
         return actions
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> list[MulticastAction]:
-        """Note that the peer has received the messages of the first `count` calls of `send`."""
+        """Record that the peer has received the first `count` messages."""
         actions: list[MulticastAction] = []
         member = self._members.get(peer)
         if peer in self._timed_by and count >= self._timed[0]:
@@ -453,10 +445,9 @@ class GroupSender:
         return min(max(timing.link_nak_us, 2 * self._smoothed_us), timing.suspect_floor_us // 4)
 
     def _poll(self, late: Sequence[NodeId], actions: list[MulticastAction]) -> None:
-        """Poll late members for acknowledgements.
+        """Ask late members to acknowledge, and resend the last segment.
 
-        The last segment is resent too. It is usually the only segment lost, so this saves a round
-        trip.
+        Usually only the last segment was lost, so resending it right away saves a round trip.
         """
         last = self._kept[self._sent - 1 - self._base].frame
         announcement = encode_frame(ANNOUNCE, self._stream, self._sent, encode_nodes(late))
@@ -512,10 +503,10 @@ class GroupSender:
         assert self._base == min(acked, default=self._next), (
             "the buffer must start at the lowest unacknowledged segment"
         )
-        assert len(self._grouped) != 1, "the group must not be used for only one member"
+        assert len(self._grouped) != 1, "multicast is in use for only one member"
         assert {*self._grouped, *self._direct} == {*self._members} <= {*self._audience}
         assert (self._next_check_at is None) == (self._base == self._next), (
-            "the timer must run if and only if some segments are unacknowledged"
+            "the timer is running with no unacknowledged segments, or stopped with some left"
         )
 
 

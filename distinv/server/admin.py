@@ -70,9 +70,9 @@ class AdminRequests:
     ) -> events.VoteChange | events.TransferLeadership | Revocation | KeyDrop | None:
         """Handle an admin request, and return the resulting core event or log command, if any.
 
-        `term` is the current term of a shared log. Every revocation ends that term, even a
-        revocation that changes nothing. This prevents an earlier request from taking effect later
-        through another server.
+        `term` is the current term if the cluster uses a shared log. Every revocation ends that
+        term, even if the revocation changes nothing. An older request that is still pending on
+        another server then has an outdated term, so it cannot take effect.
         """
         if self.denies(client, request, view):
             return None
@@ -136,7 +136,8 @@ class AdminRequests:
             self._deny(
                 client,
                 request,
-                "cannot drop this key: it is invalid, or the server still encrypts with it",
+                "cannot drop this key: the fingerprint is invalid, or the server is still using "
+                "the key",
                 view,
             )
         elif max(view.protocol, machine.cluster_settings.protocol) < KEY_DROPS_SINCE:

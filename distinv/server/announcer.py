@@ -88,8 +88,8 @@ class Announcer:
     def reply_to_discover(self, incoming: Incoming, cluster_name: str, now: int) -> None:
         """Answer a client that is looking for a cluster with our name.
 
-        The server answers even if the client expects a different cluster id, because our cluster
-        may have replaced that cluster.
+        The cluster id need not match, because the client may still know the id of a cluster that
+        ours has replaced.
         """
         if cluster_name != self._settings.cluster_name:
             return
@@ -148,8 +148,8 @@ class Announcer:
         return True
 
     def _notify_foreign_server(self, incoming: Incoming, now: int) -> None:
-        """Send a beacon to a server whose history differs from ours, so that it notices the
-        conflict too.
+        """Send a beacon to a server with a conflicting history, so that it also detects the
+        conflict.
         """
         if self._foreign_beacons.allows(incoming.peer, now):
             body = encode(self._beacon(now, forked=incoming.peer))
@@ -189,7 +189,7 @@ class Announcer:
     ) -> messages.StatusReply:
         """Return the status that `distinv status` shows.
 
-        If `digest` is given, the reported seq is the seq of the digest.
+        If `digest` is given, the status reports the seq at which the digest was computed.
         """
         node, settings = self._node, self._settings
         return messages.StatusReply(

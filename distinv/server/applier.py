@@ -47,11 +47,7 @@ class Applier:
         self.waiting = False
         """Whether committed entries are waiting to be applied."""
         self.defer_until = 0
-        """Time until which applying entries may be postponed.
-
-        This is one heartbeat interval after the store last caught up. The value is 0 while there is
-        a backlog.
-        """
+        """Time until which applying entries may be postponed, or 0 if they must be applied now."""
         self.has_readers_until = 0
         """Time until which the server expects more queries. Each query from a client extends this
         time.

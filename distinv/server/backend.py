@@ -19,8 +19,8 @@ from distinv.server.peers import Peers
 class Backend:
     """The server components that depend on the kind of log (built-in or shared).
 
-    The default components are for a cluster with a leader. They assume that no server has applied
-    more entries than the serving leader.
+    The defaults are for the built-in log. They assume that no server has applied more entries than
+    the serving leader.
     """
 
     make_node: Callable[[Startup], Sequencer]

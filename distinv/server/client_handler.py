@@ -97,7 +97,7 @@ class ClientHandler:
         """Outgoing messages, drained by `take_messages`."""
         self.submitted: list[LogCommand] = []
         self.wants_settings = False
-        """Whether a command in this turn needs cluster settings with a newer protocol."""
+        """Whether a command in this turn requires the cluster to switch to a newer protocol."""
         self.view = LeadershipView(False, False, False, None, None)
         self.not_appended: dict[str, int] = {}
         """Number of rejected command attempts, by reason."""
@@ -380,11 +380,11 @@ class ClientHandler:
                 self._closing.pop(command.session, None)
 
     def on_leadership(self, serving: bool) -> None:
-        """Handle a leader change. Commands that were submitted earlier may no longer be in the log.
+        """Handle a leader change, which may have dropped submitted commands from the log.
 
-        Waiting clients keep waiting, because the new leader may still commit their commands. Once
-        this server is serving, it has applied all surviving entries. Any command that is still
-        waiting can then never commit, so it is rejected.
+        Clients keep waiting, because the new leader may still commit their commands. If this server
+        starts serving, it has already applied every entry that survived. The commands that are
+        still waiting can then never commit, so they are rejected.
         """
         self.in_log.clear()
         self.permissions.revoking.clear()

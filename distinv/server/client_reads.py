@@ -33,13 +33,13 @@ class _Read:
     client: NodeId
     query: Query
     claims: Claims | None
-    """Claims of the client's credential, which may be revoked before the result is ready."""
+    """The client's claims. They are checked again before replying, in case the credential was
+    revoked.
+    """
     index: int = -1
     """Log index at which the read can be served, or -1 until the core provides it."""
     callback: Callable[[], None] | None = None
-    """If set, this read is only a barrier, and the server runs the callback instead of answering a
-    query.
-    """
+    """Function to call instead of answering a query. It is set for read barriers."""
 
 
 class ClientReads:
@@ -75,7 +75,9 @@ class ClientReads:
         return request_ids
 
     def keep(self, clients: Container[NodeId]) -> None:
-        """Drop the local reads of disconnected clients, whose `min_seq` may never be reached."""
+        """Drop the waiting local reads of disconnected clients. These reads might otherwise wait
+        forever.
+        """
         self.behind = [read for read in self.behind if read.client in clients]
 
     def on_installed(self, machine: Machine) -> None:

@@ -71,8 +71,8 @@ class ClusterKeys:
         kept = [each for each in held if each not in dropped]
         if held and not kept:
             raise ConfigError(
-                f"the cluster key {held[0].hex()} has been dropped, and this server has no other "
-                "key; start it with the current key (--key)"
+                f"this server's only key ({held[0].hex()}) has been dropped; start the server "
+                "with the current key (--key)"
             )
         for key in held:
             if key in dropped:

@@ -28,8 +28,8 @@ class SettingsProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
         self._limits = encode_limits(limits)
-        """The encoded limits of this server. All servers must have the same limits, and
-        `OtherLimits` excludes any peer that does not.
+        """This server's limits, encoded. They apply to the whole cluster, because `OtherLimits`
+        keeps out servers with different limits.
         """
         self.forget()
 
@@ -38,18 +38,18 @@ class SettingsProposer:
         self._proposed = NO_BALLOT, ClusterSettings(0)
         """The settings that this server last proposed, and the ballot in which it did so."""
         self.settled_in = NO_BALLOT
-        """The ballot in which the settings were found to be up to date. During this ballot,
-        `prepend_settings` can be skipped.
+        """The ballot in which the settings were last confirmed as current. They need no further
+        check until the ballot changes.
         """
 
     def prepend_settings(
         self, commands: list[LogCommand], machine: Machine, *, needed: bool = False
     ) -> list[LogCommand]:
-        """Return `commands`, with new cluster settings in front if the settings must change first.
+        """Return `commands`, preceded by new cluster settings if the settings must change.
 
-        `needed` is true if an operation is waiting for a newer protocol. Only in that case does the
-        leader trust the last known protocol of an unreachable member, because the member may have
-        been downgraded.
+        An unreachable member may have been downgraded since it last reported its protocol. The
+        leader therefore relies on that report only if `needed` is true, which means that an
+        operation is waiting for a newer protocol.
         """
         node, present = self._node, machine.cluster_settings
         may_change = present.protocol < CLUSTER_SETTINGS_SINCE or node.may_change_settings

@@ -24,7 +24,7 @@ class CommitChecks:
         self.waiting: dict[tuple[NodeId, int], None] = {}
         """Pending checks as (client, request number). The next applied entry completes them."""
         self.stalled_us = 0
-        """Time spent waiting for an expected entry to be applied, as of the last `monitor` call."""
+        """How long this server has been waiting for the next entry. Updated by `monitor`."""
         self.leader_last_index = 0
         """The leader's last log index, according to its latest heartbeat."""
         self._applied = -1
@@ -32,8 +32,8 @@ class CommitChecks:
         self._check_at = 0
 
     def on_request(self, client: NodeId, number: int) -> None:
-        """Start a check after a read barrier, so that a lagging server does not mistake old entries
-        for new commits.
+        """Catch up with the log, then start a check. Without catching up, old entries could be
+        mistaken for new commits.
         """
         self._client_handler.reads.after_barrier(client, number, lambda: self._wait(client, number))
 

@@ -84,9 +84,9 @@ class LeadershipView(msgspec.Struct, frozen=True):
     holdouts: tuple[Holdout, ...] = ()
 
     def explain_protocol(self, what: str, needed: int) -> str | None:
-        """Return the error message for a request that needs a version newer than `protocol`.
+        """Return an error message explaining why the cluster cannot use protocol `needed` yet.
 
-        None means that the client should retry, because a member is about to report its version.
+        Return None if a server's version will be known shortly. The client should then retry.
         """
         old = [each for each in self.holdouts if 0 < each.protocol < needed]
         unknown = [each for each in self.holdouts if not each.protocol]

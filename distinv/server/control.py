@@ -79,8 +79,8 @@ class Control:
     def _on_key_request(self, client: NodeId, message: KeyRequest, now: int) -> None:
         """Handle a request to change the cluster keys.
 
-        Before adding a key, the server catches up with the log. The log may show that the client's
-        own key has been dropped.
+        Before adding a key, the server catches up with the log, to make sure that the client's own
+        key has not been dropped.
         """
         node, keys, dropped = self._node, self.keys, self.keys.dropped
 
@@ -106,8 +106,8 @@ class Control:
             self._on_cluster_request(client, message, now)
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
-        """Handle an admin request immediately. A serving leader need not wait, because it has
-        applied every earlier request.
+        """Handle an admin request without catching up first. A serving leader is already up to
+        date.
         """
         self._decide_admin_request(client, message, now)
 

@@ -1,12 +1,12 @@
 """Handles dissolved clusters, and other clusters that have our name.
 
 Before a leader dissolves its cluster (`core/dissolution.py`), it must know that the other cluster
-is alive. Beacons do not prove this, because messages from another cluster can be replayed. After
-seeing the other cluster for a while, the leader therefore sends a probe and trusts only the reply.
+is alive. Beacons do not prove this, because they can be replayed. After seeing the other cluster
+for a while, the leader therefore sends a probe and trusts only the reply.
 
-After a dissolution, each server starts over uninitialized, but remembers its old cluster. It can
-then notify servers that missed the dissolution and have no peers left to tell them. Such a server
-accepts the notification if it has no leader and no client data.
+After a dissolution, each server starts over, but remembers its old cluster. A server that was down
+during the dissolution would otherwise wait for that cluster forever. Its former peers now notify it
+instead. It accepts the notification only if it has no leader and no client data.
 """
 
 from __future__ import annotations

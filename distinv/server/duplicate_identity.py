@@ -41,8 +41,8 @@ class _AddressState:
     probe_at: int
     """Earliest time of the next probe, however often the duplicate is seen."""
     answered_until: int
-    """Earliest time at which this process may answer a probe with a probe of its own. The delay
-    keeps two processes from probing each other forever.
+    """Earliest time of the next counter-probe. Without a delay, two processes would probe each
+    other forever.
     """
     alarm_at: int
 
@@ -81,14 +81,12 @@ class DuplicateIdentity:
         self._max_remembered = limits.notices_max
         self._log = log
         self._uptime_by_nonce: OrderedDict[int, int] = OrderedDict()
-        """For each probe's nonce, this process's uptime when the probe was sent. The oldest probe
-        comes first.
-        """
+        """Maps each probe's nonce to the uptime at which the probe was sent, oldest first."""
         self._addresses: OrderedDict[Address, _AddressState] = OrderedDict()
 
     @property
     def remembered(self) -> tuple[int, int]:
-        """The numbers of remembered probes and addresses."""
+        """The number of remembered probes and the number of remembered addresses."""
         return len(self._uptime_by_nonce), len(self._addresses)
 
     def probe(self, now: int) -> IdentityProbe:

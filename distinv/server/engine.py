@@ -446,15 +446,15 @@ class Engine:
 
     @property
     def remembered(self) -> tuple[Dissolved, ...]:
-        """The dissolved clusters that this server remembers, oldest first. It notifies any server
-        that missed one of these dissolutions.
+        """The dissolved clusters that this server belonged to, oldest first. They are remembered so
+        that other former members can be told about the dissolution.
         """
         return self.peers.dissolving.remembered
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
         """Return the status that `distinv status` shows.
 
-        If `digest` is given, the reported seq is the seq of the digest.
+        If `digest` is given, the status reports the seq at which the digest was computed.
         """
         return self.control.status(number, digest)
 

@@ -55,8 +55,8 @@ class Forwarder:
     def __init__(self, limits: Limits) -> None:
         self._count_max = limits.pending_commands
         self._bytes_max = limits.client_window_bytes
-        """Maximum total size of the forwarded commands in flight. It is kept as small as one
-        client's window, because the link to the leader also carries other traffic.
+        """Maximum total size of the forwarded commands in flight. The limit leaves room for other
+        traffic on the link to the leader.
         """
         self._bytes = 0
         self.waiting: dict[Key, _Forwarded] = {}

@@ -38,7 +38,7 @@ class _Fork(NamedTuple):
     server: ServerInfo
     seen_at: int
     commit: int
-    """The local commit index at the time when the diverged server was seen."""
+    """This server's commit index at `seen_at`."""
 
 
 class Histories:
@@ -71,9 +71,9 @@ class Histories:
         return self._mark[1]
 
     def marked(self, messages: list[tuple[NodeId, Any]]) -> list[tuple[NodeId, Any]]:
-        """Add the current history position (a `Mark`) to the first response for each client.
+        """Add the current history position (a `Mark`) to each client's first response in this turn.
 
-        Later responses in the same turn need no mark, because a link delivers messages in order.
+        Responses arrive in order, so the later responses need not repeat the position.
         """
         done: set[NodeId] = set()
         for at, (client, message) in enumerate(messages):
@@ -96,10 +96,11 @@ class Histories:
         return False if mark.log_index <= node.commit else None
 
     def _holds_session(self, query: HistoryQuery) -> bool | None:
-        """Return whether the client's session is part of this server's history.
+        """Return whether this server's history includes the client's session and its answered
+        commands.
 
-        Return None if this server may be too far behind to know. Comparing ledger positions is not
-        enough, because rejected and canceled commands leave no row in the ledger.
+        Return None if this server may be too far behind to know. The ledger alone cannot show this,
+        because it does not record rejected or canceled commands.
         """
         machine = self._machine
         last = machine.last_number(query.session)
@@ -115,9 +116,9 @@ class Histories:
         client: NodeId | None,
         callback: Callable[[bool], None],
     ) -> None:
-        """Call `holds` and pass its result to `callback`.
+        """Run the check `holds` and pass its result to `callback`.
 
-        If `holds` cannot answer yet, catch up with the log and call it again. If catching up fails,
+        If the check returns None, catch up with the log and run it again. If catching up fails,
         notify `client`.
         """
         held = holds()
@@ -175,9 +176,9 @@ class Histories:
             host, port = incoming.address
             self._log(
                 f"another cluster is also named {self._cluster_name!r}: server {name} at "
-                f"{host}:{port} has this cluster's id but a different history. Either that "
-                "server or this server uses a copy of the shared log. The histories will not be "
-                "merged, so stop the servers that use the copy",
+                f"{host}:{port} has this cluster's id but a different history. The shared log "
+                "has been copied, and the two servers use different copies. The histories will "
+                "not be merged, so stop the servers that do not use the original",
                 "error",
             )
 

@@ -1,10 +1,10 @@
-"""The identity check at startup, which asks whether another process is using this server's id.
+"""Checks at startup whether another process is using this server's id.
 
-The server sends three probes within a short window. It uses a temporary id, so that peers do not
-mistake it for the real server: no link is created or reset, and nothing is promised, acknowledged
-or voted on. A reply from an older process prevents it from starting (`duplicate_identity.py`
-decides). Without a reply the server starts, and the engine's `DuplicateIdentity` later detects any
-duplicate that was unreachable.
+The server sends three probes within a short window. The probes come from a temporary id, so they
+cannot disturb the cluster: no link is created or reset, and nothing is promised, acknowledged or
+voted on. If an older process replies, the server does not start (see `duplicate_identity.py`).
+Otherwise the server starts. If a duplicate was unreachable during the check, `DuplicateIdentity`
+detects it later.
 """
 
 from __future__ import annotations
@@ -49,9 +49,7 @@ class IdentityCheck:
         """
         self._endpoint = make_endpoint()
         self._receiver = make_endpoint()
-        """Endpoint that only receives. It is never flushed, because flushing would send replies to
-        handshakes.
-        """
+        """Endpoint for receiving only. It is never flushed, so it never answers a handshake."""
         self._duplicates = DuplicateIdentity(
             node=node,
             boot=boot,

@@ -1,4 +1,6 @@
-"""Track the users of each cluster key, to show whom a rotation would lock out."""
+"""Tracks who uses each cluster key, so that an operator can see who would lose access if a key were
+dropped.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +37,8 @@ class KeyUsers:
         """
 
     def update(self, now: int) -> None:
-        """Record the current key users. The interval between calls must be shorter than the timeout
-        for idle peers.
+        """Record the current key users. Call this often enough that no peer can connect and time
+        out between two calls.
         """
         client_handler, keys, seen = self._client_handler, self._endpoint.key_prints, self._seen
         if not keys:

@@ -1,8 +1,8 @@
-"""Permanent departure of a server, which repeats its request to the leader until it is released.
+"""Lets a server leave its cluster permanently.
 
-The server may stop only after the leader has sent `Removed`, which means that a majority of the
-remaining voters knows about the change. Until then, they may need this server in order to learn of
-it (`core/reconfiguration.py`).
+The server repeats its request until the leader sends `Removed`, and may stop only then. `Removed`
+means that a majority of the remaining voters knows about the change. Until then, those voters may
+need this server in order to learn of the change (`core/reconfiguration.py`).
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ class Leaving:
         """The leader that received the request to leave. The request is repeated at `_retry_at`."""
         self._retry_at = 0
         self.asked = False
-        """Whether this server has ever sent a request to leave. If so, it may lose its vote even
-        after canceling the request.
+        """Whether this server has ever asked to leave. A request that was sent may take effect even
+        after it is canceled.
         """
         self.done = False
         """Whether this server has left the cluster and may stop."""

@@ -128,8 +128,8 @@ class Machine(Protocol):
 
     @property
     def due_us(self) -> int | None:
-        """Log time of the next expiry. The expiry takes effect with the first entry whose timestamp
-        is at least this time.
+        """Log time of the next expiry. Applying an entry with this timestamp or a later one
+        triggers the expiry.
         """
         ...
 

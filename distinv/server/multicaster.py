@@ -5,9 +5,9 @@ The adapter then disables the plugin and resets this server's links. The reset m
 determine each server's log position again. From then on, each peer gets its messages over its own
 link, in order and without gaps.
 
-Without the plugin, this server still understands plain multicast messages. The "fanout" strategy
-always sends those, and "group" sends them to peers that cannot receive from the group. With any
-other strategy, the leader keeps finding that this server lags, and sends it the missing entries.
+A server with a disabled plugin can still follow a leader. The "fanout" and "group" strategies reach
+it with plain messages, which need no plugin. With other strategies, the server misses the multicast
+messages, but the leader notices the lag and resends the entries.
 """
 
 from __future__ import annotations
@@ -82,8 +82,8 @@ class Multicaster:
         self._called_at = -1
         """Time of the last `on_deadline` call to the strategy."""
         self.failed_in_turn = False
-        """Whether the strategy failed in this turn. If so, the current datagram may still contain
-        messages for the failed strategy.
+        """Whether the strategy failed in this turn. More messages for it may still follow in the
+        current datagram.
         """
 
     # --- calls from the engine -----------------------------------------------------------------
@@ -116,8 +116,10 @@ class Multicaster:
             self._call_strategy(lambda: strategy.on_peer_lost(peer, now), now)
 
     def deadline(self) -> int | None:
-        """Return the time at which `on_deadline` is due. A strategy whose deadline is always due
-        cannot cause a busy loop.
+        """Return the time at which to call `on_deadline`.
+
+        If the strategy's deadline is still overdue after a call, a short pause is added to avoid a
+        busy loop.
         """
         try:
             due = None if self.strategy is None else self.strategy.deadline()
@@ -218,14 +220,14 @@ class Multicaster:
 
 
 _TRACKED_MAX = 1_024
-"""Number of recent messages to track. Older messages need no tracking, because an acknowledgement
-covers all earlier messages.
+"""Number of recent messages to track. Forgetting older messages is harmless, because
+acknowledgements are cumulative.
 """
 
 
 class Stability:
-    """Converts the log index that a follower acknowledges into the number of multicast messages
-    that it has received.
+    """Works out how many multicast messages a follower has received, based on the log index that it
+    acknowledges.
 
     The count continues across leader changes.
     """
@@ -234,9 +236,7 @@ class Stability:
         self._ballot: Ballot | None = None
         self._count = 0
         self._last_entries: deque[tuple[int, int]] = deque(maxlen=_TRACKED_MAX)
-        """One pair for each message: the index of its last entry, and the total number of messages
-        sent so far. Both values increase along the queue.
-        """
+        """Recently sent messages, oldest first, as (index of the last entry, message number)."""
 
     def on_sent(self, message: Append) -> None:
         self._count += 1
@@ -247,9 +247,7 @@ class Stability:
             self._last_entries.append((message.entries[-1].index, self._count))
 
     def on_ack(self, ack: AppendAck) -> int:
-        """Return how many consecutive messages the peer has received, starting with the first, or 0
-        if this is unknown.
-        """
+        """Return the number of messages that `ack` confirms, or 0 if unknown."""
         found = 0
         if ack.ballot == self._ballot:
             for index, count in reversed(self._last_entries):

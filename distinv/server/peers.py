@@ -104,7 +104,7 @@ class Peers:
     def _beacon_mark(self) -> bytes:
         """Return the history position to put into beacons.
 
-        It is empty here, because servers with a leader compare their logs entry by entry.
+        The built-in log needs none, because replication already detects conflicting histories.
         """
         return b""
 

@@ -46,18 +46,18 @@ class Permissions:
         self._log_time_us = log_time_us
         self._protocol_of = protocol_of
         self.holders: dict[NodeId, Claims] = {}
-        """Maps each connected client that uses a credential to its claims. No other client can use
-        the same client id.
+        """The claims of each connected client that uses a credential, by client id. A client cannot
+        take over another client's id.
         """
         self.revoking: dict[str, None] = {}
-        """Names that this leader is in the process of revoking. New commands under these names
-        would reach the log after the revocation.
+        """Names whose revocation has been submitted but not applied yet. New commands under these
+        names are already rejected.
         """
 
     @property
     def needed(self) -> bool:
-        """Whether any request needs a permission check. Revocations also affect clients that have
-        the cluster key.
+        """Whether permissions must be checked, because a client uses a credential or a name has
+        been revoked.
         """
         return bool(self.holders or self.revoking or self.machine.revoked)
 
@@ -66,7 +66,7 @@ class Permissions:
         self.holders = {peer: each for peer, each in self.holders.items() if peer in clients}
 
     def knows_claims(self, server: NodeId) -> bool:
-        """Return whether `server` checks forwarded claims; older releases ignore them."""
+        """Return whether `server` is new enough to check the permissions of forwarded requests."""
         return self._protocol_of(server) >= CLAIMS_SINCE
 
     def claims_of(self, client: NodeId, passed_on: bytes) -> Claims | None:
@@ -81,9 +81,7 @@ class Permissions:
     def check_name(self, name: str, claims: Claims | None) -> str:
         """Return an error message if the name is revoked or the credential has expired, else ""."""
         if name in self.machine.revoked or name in self.revoking:
-            return (
-                f"{name} was revoked; its current holder needs a credential with a different name"
-            )
+            return f"{name} was revoked; create a new credential with a different name"
         end_us = 0 if claims is None else claims.expires_s * SECOND_US
         if end_us and (now_us := self._log_time_us()) >= end_us:
             return (
@@ -105,11 +103,11 @@ class Permissions:
         return not known and opened_at(session) > self.machine.position.index
 
     def check_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
-        """Check whether the sender's name is revoked or its credential has expired.
+        """Return (reason, detail) if the sender's name is revoked or its credential has expired,
+        else None.
 
-        Return (reason, detail) if so, and None otherwise. Call this only on a serving leader,
-        because a follower may be behind. If `claims` is given, the caller must already have checked
-        the session.
+        Call this only on a serving leader, because a follower may not know the latest revocations.
+        If `claims` is given, the caller must already have checked the session.
         """
         session, command = message.session, message.command
         if claims is None and self.is_ahead(session):

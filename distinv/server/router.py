@@ -129,10 +129,10 @@ class Router:
         self.peers.on_message(incoming, message, now)
 
     def _participates(self, incoming: Incoming, kind: type) -> bool:
-        """Return whether to process a message, given this server's bootstrap state.
+        """Return whether to process a message.
 
-        An uninitialized server participates only in the cluster that it has accepted or wants to
-        join.
+        An uninitialized server handles only bootstrap messages and messages from the cluster that
+        it is joining.
         """
         bootstrap = self.context.node.bootstrap
         if bootstrap is None or kind in (messages.BootstrapOffer, messages.BootstrapReply):

@@ -45,8 +45,8 @@ class ServerList:
         self._timing = context.timing
         self._limits = context.limits
         self.forked: Container[int] = ()
-        """Servers whose history differs from ours. The log still lists them because it was
-        copied.
+        """Servers that now use a different copy of the shared log, but are still listed in our
+        copy.
         """
         self._beacons: dict[NodeId, _BeaconInfo] = {}
         """The most recently seen servers."""
@@ -58,8 +58,8 @@ class ServerList:
         self._newcomers: list[NodeId] = []
         """Clients that have not received a list yet."""
         self._sent_to_peers: dict[NodeId, Servers] = {}
-        """Maps each peer to the last server list that this leader sent to it. A peer's item is
-        removed when its link is reset.
+        """The server list that was last sent to each peer. It is forgotten when the link to that
+        peer is reset.
         """
         self._refresh_at = now
 
@@ -99,9 +99,7 @@ class ServerList:
 
     @property
     def leader_list_size(self) -> int:
-        """Number of servers in the leader's list, plus the number of peers to which this server has
-        sent its own list.
-        """
+        """Total number of items held in `_leader_list` and `_sent_to_peers`."""
         return (len(self._leader_list.servers) if self._leader_list is not None else 0) + len(
             self._sent_to_peers
         )
@@ -118,8 +116,8 @@ class ServerList:
         self.is_changed = True
 
     def refresh(self, now: int) -> None:
-        """Check periodically whether the list has changed, because of replication progress or, if
-        there is no leader, because servers have fallen silent.
+        """Look for changes to the list that no event reports, such as replication progress or
+        servers falling silent.
         """
         if self._node.leader is None:
             self.is_changed = True
@@ -233,9 +231,8 @@ class ServerList:
         return found
 
     def _name_of(self, peer: NodeId, name: str) -> str:
-        """Return a peer's name, using its beacon if the leader knows only its id.
-
-        A server that was already a voter does not send its name when it starts receiving the log.
+        """Return a peer's name, taking it from the peer's beacon if the leader knows only the
+        id.
         """
         beacon = self._beacons.get(peer)
         unnamed = name == f"{peer:016x}"
@@ -286,9 +283,8 @@ class ServerList:
         return spoke_at > since or (beacon is not None and beacon.at > since)
 
     def _no_quorum_us(self, server: NodeId) -> int | None:
-        """Return how long `server` has had no quorum, or None if its last beacon is too old.
-
-        A server without a leader sends beacons frequently, so the estimate is recent.
+        """Return how long `server` has been without a quorum, or None if it has sent no beacon
+        recently.
         """
         beacon = self._beacons.get(server)
         if beacon is None or self._node.now - beacon.at > 2 * self._timing.beacon_us:
@@ -301,9 +297,8 @@ def _without_index(servers: tuple[ServerInfo, ...]) -> tuple[ServerInfo, ...]:
 
 
 def _stable_fields(servers: Servers) -> Servers:
-    """Return the list without the fields that change constantly.
-
-    A change to any remaining field makes the server send the list immediately.
+    """Return the list without the fields that change constantly, so that only significant changes
+    trigger an update.
     """
     infos = [replace(info, index=0, lag=None, no_quorum_us=None) for info in servers.servers]
     return replace(servers, servers=tuple(infos))

@@ -103,10 +103,10 @@ class SnapshotSender:
         return None if self._snapshot is None else self._snapshot.head.position.index
 
     def take_work(self, applied: int, now: int) -> Callable[[], SnapshotSource] | None:
-        """Return a function that creates a snapshot in a thread, or None if none is due.
+        """Return a function that creates a snapshot, or None if no snapshot is due.
 
-        The caller must then call `made` or `failed`. The snapshot will include at least entry
-        `applied`.
+        The caller must run the function in a thread and then call `made` or `failed`. The snapshot
+        will include at least entry `applied`.
         """
         if not self.wanted or self._making or self._snapshot is not None:
             return None

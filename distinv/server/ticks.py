@@ -20,7 +20,7 @@ class Ticks:
         self._retry_at = 0
         """Earliest time to retry a tick that had no effect.
 
-        That happens if the leader's clock is suspect or the leader is not allowed to write.
+        A tick has no effect if the leader distrusts its clock or cannot append entries.
         """
 
     def deadline(self, due_us: int | None) -> int | None:

@@ -28,9 +28,7 @@ class _Watcher:
     client: NodeId
     query: Query
     claims: Claims | None
-    """A copy of the client's claims. The client handler may have forgotten the client by the time
-    of the reply.
-    """
+    """The client's claims, kept here in case the client is forgotten before the reply is sent."""
     until: int
     """Time at which the watcher gets an empty response."""
 

@@ -522,7 +522,7 @@ def test_only_server_of_a_cluster_cannot_leave() -> None:
     cluster[1].change_vote(7, 1, votes=False)
     answer = cluster[1].responses[7]
     assert not answer.done
-    assert "no other server could vote" in answer.detail
+    assert "cannot remove the only server that can vote" in answer.detail
     assert voters_of(cluster[1]) == (1,)
 
 
@@ -846,6 +846,6 @@ def test_rejected_promotion_suggests_removing_a_failed_voter() -> None:
     cluster[3].crash()
     cluster.run(1_000)
     leader.change_vote(2, 4, votes=True)
-    assert "or remove s3, which is not keeping up" in leader.responses[2].detail
+    assert "or remove the lagging voter s3" in leader.responses[2].detail
     leader.change_vote(3, 3, votes=False)
     assert cluster.run(1_000, lambda: has_voters(cluster, 1, 2, 4))

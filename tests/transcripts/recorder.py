@@ -25,7 +25,7 @@ _OUTCOMES = {"taken": ("->", ""), "lost": ("-x", "   (lost)"), "held": ("..", " 
 
 _REDUNDANT_PREFIXES = (
     "following ",
-    "leading in ",
+    "elected leader in ",
     "serving clients",
     "preparing term",
     "fetching log entries",
