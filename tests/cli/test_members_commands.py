@@ -188,7 +188,7 @@ def test_last_server_cannot_leave_or_be_removed(
     assert ran.status == 2
     message = one_line(ran)
     assert message.startswith(
-        "no other server could vote, so the cluster cannot exist without this server. Start another"
+        "cannot remove the only server that can vote. Start another server first, or simply stop"
     )
     assert ran.json["error"]["message"] == message
 

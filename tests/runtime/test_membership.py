@@ -88,7 +88,7 @@ async def test_cluster_grows_and_shrinks_while_serving(tmp_path: Path) -> None:
 async def test_last_server_cannot_leave(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1, config=brisk())
     async with running(shop.server(0)) as (server,), shop.client() as inventory:
-        with within(), pytest.raises(InvalidRequest, match="no other server could vote"):
+        with within(), pytest.raises(InvalidRequest, match="the only server that can vote"):
             await server.leave()
         await inventory.put_item("a")
         assert server.is_leader
