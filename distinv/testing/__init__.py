@@ -1,11 +1,10 @@
 """Test tools for plugin authors and application developers (see docs/testing.md).
 
-The conformance suites test plugins, `MemoryCluster` and `jumping_clock` test applications, and
-`simulate` serves both purposes. `ServerProcesses` starts real servers. pytest loads the fixtures in
-`distinv.testing.pytest_plugin` automatically once distinv is installed.
+Use the conformance suites to test a plugin. Use `MemoryCluster` and `jumping_clock` to test an
+application. `simulate` works for both, and `ServerProcesses` starts real servers. pytest loads the
+fixtures in `distinv.testing.pytest_plugin` automatically.
 
-Names are imported on first use, because only the suites and the fixtures need pytest, and only the
-jumping clock needs trio.
+Names are imported on first use, so that this package can be imported without pytest or trio.
 """
 
 from typing import TYPE_CHECKING

@@ -1,8 +1,8 @@
 """Virtual time for tests that run in an event loop.
 
-Servers and clients read the system clocks, but sleep on the event loop's clock. If a test gives the
-loop a virtual clock, the two must agree, so `loop_time` temporarily patches the system clocks.
-Production code has no such switch.
+Servers and clients use the event loop's clock to sleep, but the system clocks to tell the time. If
+only the loop's clock were virtual, the clocks would disagree. `loop_time` therefore patches the
+system clocks to follow the loop's clock.
 """
 
 from __future__ import annotations
@@ -25,10 +25,9 @@ _READERS: tuple[ModuleType, ...] = (
     *(machine, driver, startup, identity_check),
     *(client_driver, client, backend),
 )
-"""Modules that read the clock. Each of them does so through the name `monotonic_us`.
+"""Modules that read the clock through the name `monotonic_us`.
 
-The `driver` module also reads the wall clock. The wall clock provides the timestamps of log
-entries, which determine when reservations expire.
+The `driver` module also reads the wall clock, to timestamp log entries.
 """
 
 
@@ -53,9 +52,7 @@ def jumping_clock(backend: Literal["trio", "asyncio"] = "trio") -> tuple[str, di
 
 
 class _Patch:
-    """State of `loop_time`: how deeply its calls are nested, and which clocks to restore on
-    exit.
-    """
+    """Global state of `loop_time`: the nesting depth and the original clock functions."""
 
     count: ClassVar[int] = 0
     originals: ClassVar[list[tuple[ModuleType, str, Callable[[], int]]]] = []

@@ -49,10 +49,10 @@ _POLL_S = 0.005
 
 
 def quick() -> Config:
-    """Return a configuration with shorter timeouts than a real network would allow.
+    """Return a configuration with very short timeouts, for in-memory clusters.
 
-    The short timeouts are safe because all servers share one event loop. If the loop stalls, all
-    servers pause together, so no server suspects another of having failed.
+    A busy machine does not cause false failure detection, because all servers share one event loop
+    and therefore pause together.
     """
     found = presets.test()
     timing = evolve(
@@ -381,10 +381,10 @@ class MemoryCluster:
     # --- waiting ------------------------------------------------------------------------------
 
     async def leader(self) -> MemoryServer:
-        """Wait until a majority follows a leader that it can reach, and return that leader.
+        """Wait until the cluster has a working leader, and return it.
 
-        A partitioned leader does not qualify, even though it and its followers still consider it
-        the leader for a while.
+        A majority of the servers must follow the leader and be able to reach it. An old leader on
+        the minority side of a partition is never returned.
 
         Returns:
             The leader or, on a shared log, the first server that accepts commands.
@@ -417,7 +417,9 @@ class MemoryCluster:
         """
         await self._until("all servers have applied the same log", self._is_caught_up)
         digests = {status.state_digest for status in self._statuses()}
-        assert len(digests) == 1, f"the same log produced different states: {self._statuses()}"
+        assert len(digests) == 1, (
+            f"the servers applied the same log, but their states differ: {self._statuses()}"
+        )
 
     def _leader(self) -> MemoryServer | None:
         if self._settings.get("log") is not None:

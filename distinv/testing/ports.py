@@ -1,9 +1,8 @@
-"""Reservation of local UDP ports for servers that start later and may restart.
+"""Reserves local UDP ports for test servers.
 
-Checking that a port is free is not enough, because the same port could be handed to two servers
-before either binds it. Each UDP port is therefore reserved by binding the TCP port with the same
-number, which excludes all other users of this module, even in other processes. The kernel releases
-the reservation when the process exits for any reason.
+A server's UDP port is unbound before the server starts and while it restarts, so another test could
+pick the same port. To prevent this, the module binds the TCP port with the same number as a lock.
+The lock works across processes, and the kernel releases it when the process exits.
 """
 
 from __future__ import annotations

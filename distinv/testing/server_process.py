@@ -23,7 +23,7 @@ _POLL_S = 0.02
 TIMEOUT_S = 30.0
 """Default timeout. Even on a busy machine, startup, election and catch-up take only seconds."""
 _STOP_S = 5.0
-"""Time that a server gets to transfer leadership and exit before it is killed."""
+"""Grace period for a server to shut down. After this time, the server is killed."""
 
 
 class ServerFailed(DistinvError):
@@ -76,7 +76,7 @@ class ServerProcess:
         self._command = (*place.prefix, *command, *bind, *data)
         self._env = env | ({STEERING_VARIABLE: str(self.faults.path)} if steered else {})
         self._process: subprocess.Popen[bytes] | None = None
-        """The launched process, or None once this object has stopped or killed it."""
+        """The child process, or None if the server was never launched or was stopped or killed."""
         self.kills = 0
 
     @property

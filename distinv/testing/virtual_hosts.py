@@ -38,10 +38,11 @@ ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, "silent":
 
 
 class Server(Host):
-    """A server named "s<number>" at 10.0.0.<number>, with an in-memory journal and store.
+    """A server with an in-memory journal and store.
 
-    The journal initially contains `log`, and the server is uninitialized if that is empty. The id
-    is `node`, or random by default. The server is down until `start` is called.
+    Its name is "s<number>" and its address is 10.0.0.<number>. `log` gives the initial log entries;
+    without any, the server is uninitialized. `node` sets the server id, which is random by default.
+    Call `start` to run the server.
     """
 
     engine: Engine

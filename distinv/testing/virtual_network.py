@@ -26,7 +26,7 @@ EPOCH_US = 1_700_000_000_000_000
 """The wall clock's reading when virtual time is 0."""
 _PROBE_US = 400
 _OVERDUE_US = 20
-"""Delay before a turn whose deadline has already passed. The delay ensures that virtual time
+"""Small delay added when a deadline is already in the past, so that virtual time always
 advances.
 """
 
@@ -37,7 +37,7 @@ class EventQueue:
     def __init__(self, now: int = 0) -> None:
         self.now = now
         self.scheduled = 0
-        """Number of calls scheduled so far, which also breaks ties between simultaneous calls."""
+        """Number of calls scheduled so far. Simultaneous calls run in the order of this counter."""
         self._heap: list[tuple[int, int, Callable[..., object], tuple[Any, ...]]] = []
 
     def at(self, time: int, call: Callable[..., object], *arguments: Any) -> None:
@@ -201,7 +201,7 @@ class Host(ABC):
         overdue = deadline is not None and deadline <= network.now
         self._overdue_turns = self._overdue_turns + 1 if overdue else 0
         assert self._overdue_turns < 1_000, (
-            f"busy loop: {self.address} keeps asking to be woken at a time that has already passed"
+            f"busy loop: {self.address} keeps setting a deadline that is in the past"
         )
         if deadline is not None:
             self.wake(network.now + _OVERDUE_US if overdue else deadline)

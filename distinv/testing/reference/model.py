@@ -40,7 +40,7 @@ OPENING: Sequence[Operation] = (
     ("put_location", {"name": "hidden", "sellable": False}),
     ("receive", {"lines": [Line("A", 9), Line("B", 5, "back")]}),
 )
-"""Operations that create some stock, and the items and locations that `Draw` uses by default."""
+"""Setup operations that create the default items and locations and add some stock."""
 
 OPTIONS = ("reason", "reference", "note", "occurred_at")
 """The keyword arguments that every command takes."""
@@ -125,7 +125,9 @@ class ReferenceModel:
         return result
 
     def skip(self, **last_ids: int) -> None:
-        """Make seqs, reservation ids and stocktake ids continue after the given values."""
+        """Skip ahead in the numbering. The arguments give the last used seq, reservation id or
+        stocktake id.
+        """
         self.state.last_ids |= last_ids
 
     def _check_key(self, key: str | None) -> None:
@@ -139,7 +141,7 @@ class ReferenceModel:
     def _replay(self, first: Result) -> Result:
         """Return the result for a retried command.
 
-        If the original result is a reservation or a stocktake, its current state is returned.
+        A reservation or stocktake is returned as it is now, not as it was after the first attempt.
         """
         receipt = first.receipt | {"replayed": True}
         value = receipt if first.value is first.receipt else first.value
@@ -196,10 +198,9 @@ class ReferenceModel:
             self._report_signals()
 
     def _start_clock(self, time_us: int) -> None:
-        """Set the time of all existing records to the first timestamp in the log.
+        """Start the model's clock when the first timestamp appears in the log.
 
-        These records have no time yet, because they were created before any leader wrote a
-        timestamp.
+        Existing idempotency keys and reservations are treated as if they were created at that time.
         """
         self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
         for number, row in self.state.reservations.items():
@@ -230,7 +231,7 @@ class ReferenceModel:
         )
 
     def _report_signals(self) -> None:
-        """Report each item that has become low, has run out, or is back in stock."""
+        """Report when an item runs low on stock, runs out, or is restocked."""
         state = self.state
         for sku in sorted(state.reorder_points):
             row = state.threshold(sku)
@@ -255,7 +256,10 @@ def _shared(rows: Sequence[Row], name: str, otherwise: Any) -> Any:
 
 
 def _split(name: str, arguments: Row) -> tuple[Row, Row]:
-    """Split arguments into the common options (with the kind) and the operation-specific ones."""
+    """Split the arguments into options that all commands share and arguments specific to this one.
+
+    The command's kind is added to the shared options.
+    """
     definition = COMMANDS[name]
     options = {each: arguments.get(each) or definition.implied.get(each) for each in OPTIONS}
     own = {each: value for each, value in arguments.items() if each not in OPTIONS}
@@ -263,7 +267,7 @@ def _split(name: str, arguments: Row) -> tuple[Row, Row]:
 
 
 def _run(state: State, operations: Sequence[Operation]) -> Any:
-    """Apply operations to a state, and return the value of the last. Raises Rejection."""
+    """Apply the operations and return the last operation's result, or raise Rejection."""
     value = None
     for name, arguments in operations:
         about, own = _split(name, arguments)
@@ -275,9 +279,9 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
 
 
 def _payload(name: str, arguments: Row) -> Row:
-    """Return the parts of a command that must be the same when the command is retried.
+    """Return the parts of a command that a retry must not change.
 
-    A retry may have a different note, and may write the same lines in a different form.
+    The note is left out, and the order lines are normalized.
     """
     about, own = _split(name, arguments)
     bound = signature(COMMANDS[name].run).bind(None, **own)

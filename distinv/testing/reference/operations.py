@@ -33,8 +33,8 @@ Unit: TypeAlias = tuple[str, int]
 Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
 
 _UNITS_SINCE = 3
-"""First protocol version in which changing an item's unit also affects its reorder points,
-stocktakes and reversals.
+"""From this protocol version on, changing an item's unit also affects reorder points, stocktakes
+and reversals.
 """
 
 
@@ -60,9 +60,7 @@ class Effects:
     touched_by: set[int] = Factory(set)
     """The indexes of the operations that affected a stock level."""
     former_units: dict[str, int] = Factory(dict)
-    """Maps each affected SKU to the number of times that its unit had changed before this
-    command.
-    """
+    """For each affected SKU, the number of unit changes before this command."""
     entries: list[Row] = Factory(list)
     """The ledger entries."""
     subjects: list[tuple[str, Row]] = Factory(list)
@@ -88,11 +86,11 @@ class State:
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
     last_ids: dict[str, int] = Factory(dict)
-    """The last id issued for each table. The special key "seq" makes the model skip all seqs up to
-    its value.
-    """
+    """The last id issued for each table. The key "seq", if present, holds the last seq to skip."""
     counted_in: dict[tuple[int, str], tuple[str | None, int]] = Factory(dict)
-    """The unit and scale of each stocktake line; older protocols record only the scale."""
+    """The unit name and scale of each stocktake line. The name is None under older protocol
+    versions.
+    """
     former_units: dict[str, tuple[Unit, ...]] = Factory(dict)
     reorder_points: dict[str, int] = Factory(dict)
     signals: dict[str, tuple[bool, bool]] = Factory(dict)
@@ -175,10 +173,8 @@ class State:
             self.effects.entries.append(entry | self.effects.operations[-1])
 
     def touch(self, key: LevelKey, delta: int = 0) -> Row:
-        """Update a stock level.
-
-        The reserved quantities are recomputed from the reservations each time, so the two always
-        agree.
+        """Add `delta` to a stock level, and recompute its reserved quantities from the
+        reservations.
         """
         units = {"held": 0, "committed": 0}
         for row in self.reservations.values():
@@ -253,7 +249,9 @@ class Draw:
     ttls: Sequence[float] = (1, 3, 5, 60, 60, 60)
 
     def arguments(self, name: str, state: State) -> Row:
-        """Draw valid arguments for a command or query that is likely to succeed in `state`."""
+        """Generate random arguments for a command or query, so that it is likely to succeed in
+        `state`.
+        """
         if name in QUERIES:
             return QUERIES[name].draw(self, state)
         arguments = COMMANDS[name].draw(self, state)
@@ -311,7 +309,7 @@ class Definition:
     run: Callable[..., Any]
     draw: Drawer
     reason: str = ""
-    """The default reason in the ledger."""
+    """The reason to record in the ledger if the caller gives none."""
     after: str = "receive"
     """The prerequisite command, which creates the object that this command acts on."""
     implied: Row = Factory(dict)
@@ -325,7 +323,10 @@ QUERIES: dict[str, Definition] = {}
 def command(
     draw: Drawer, *, reason: str = "", after: str = "receive"
 ) -> Callable[[Function], Function]:
-    """Declare a command. Its function returns None if the client's method returns a receipt."""
+    """Return a decorator that registers a command.
+
+    If the client method returns only a receipt, the decorated function must return None.
+    """
 
     def declare(run: Function) -> Function:
         COMMANDS[run.__name__] = Definition(run, draw, reason, after)
@@ -746,8 +747,8 @@ def _open_count(state: State, count: int) -> Row:
 
 
 def _put_count(state: State, row: Row, recorded: Sequence[Row] = ()) -> Row:
-    """Store a stocktake and report the change to watches. The report contains only the lines in
-    `recorded`.
+    """Store a stocktake and notify watches. Only the lines in `recorded` are sent to the
+    watches.
     """
     state.counts[row["id"]] = row = row | {"version": state.seq}
     return state.report("counts", row | {"lines": [*recorded]})

@@ -31,14 +31,14 @@ CHUNK = 20
 FRESH = 100
 """Number of seeds to run by default."""
 PER_SECOND = 1_000
-"""Seeds allotted to each second of Unix time, so that default ranges never overlap."""
+"""The first default seed is the Unix time multiplied by this number.
+
+Campaigns that start in different seconds therefore use different seeds.
+"""
 
 
 def fresh_seeds(time_s: int) -> range:
-    """Return a range of unused seeds, derived from the current time.
-
-    Rerunning old seeds proves little, because the bugs that they found have been fixed.
-    """
+    """Return a range of seeds based on the current time, so that each campaign tests new runs."""
     first = time_s * PER_SECOND
     return range(first, first + FRESH)
 
@@ -154,7 +154,7 @@ def _is_json(line: bytes) -> bool:
 
 
 def code_version() -> str:
-    """Return a digest of the package's source. A seed identifies a run only within one version."""
+    """Return a hash of the package's source code, to detect results saved by other versions."""
     digest = hashlib.blake2b(digest_size=8)
     root = Path(distinv.__file__).parent
     for path in sorted(root.rglob("*.py")):
@@ -251,13 +251,15 @@ def run(
 ) -> int:
     """Run the seeds, print the results, and return the exit status (1 if any seed fails).
 
-    `injected_bug` names a bug from `injected_bugs.INJECTED_BUGS` to inject. `schedule` names an
-    entry of `schedules.SCHEDULES` that replaces the random faults. `settings`, such as
-    "multicast=group", are applied to every plan. Results are saved to the file `record`, and seeds
-    that it already contains are counted but not rerun. `first_failure` stops after the first chunk
-    that contains a failure.
+    Args:
+        injected_bug: Name of a bug to inject, from `injected_bugs.INJECTED_BUGS`.
+        schedule: Name of a scenario to run instead of random faults, from `schedules.SCHEDULES`.
+        settings: Settings to apply to every plan, such as "multicast=group".
+        record: File in which to save the results. Seeds with a saved result are not run again.
+        first_failure: Whether to stop after the first chunk of seeds that contains a failure.
 
-    Raises ConfigError for an unknown bug, schedule or setting, or for a mismatched record file.
+    Raises:
+        ConfigError: The bug, schedule or setting is unknown, or the record file does not match.
     """
     check_bug_name(injected_bug)
     check_schedule(schedule)
@@ -337,7 +339,7 @@ def _report(
         }
         print(json_module.dumps(report))
     else:
-        recorded = f" ({total['seeds'] - ran} from the record file)" if kept else ""
+        recorded = f" ({total['seeds'] - ran} loaded from saved results)" if kept else ""
         print(
             f"{total['seeds']} schedules{recorded}, {len(failed)} failed; {rate:.1f} "
             f"schedules/s, {events:,.0f} events/s; {total['commands']:,} commands and "

@@ -38,7 +38,7 @@ class CommandCall:
     issue: int
     """Position of the command in the client's submission order."""
     floor: HistoryPosition
-    """The most recent position in the history that any client had seen before this call began."""
+    """The latest history position that any client had seen when this call began."""
     protocol: int
     """The protocol version that the command requires."""
     agreed: int
@@ -66,9 +66,8 @@ class History:
         self.observed: HistoryPosition = (0, 0)
         """The latest history position that any client has observed."""
         self._seqs_of: dict[str, list[tuple[int, int]]] = {}
-        """For each client, the (submission number, seq) of every command that got a response.
-
-        Both values ascend along the list.
+        """Each client's completed commands, as (submission number, seq) pairs in ascending
+        order.
         """
         self._digests: dict[int, str] = {}
         self._reported_failed: list[tuple[int, int]] = []
@@ -78,10 +77,10 @@ class History:
         This includes old leaders that have been replaced but still serve requests.
         """
         self.acquainted: Callable[[], object] = lambda: None
-        """Callback that tells whether every running server has heard from every cluster member.
+        """Callback that returns None until every running server has heard from every cluster
+        member.
 
-        If so, the callback returns a value that identifies the current server processes. Otherwise
-        it returns None.
+        After that, it returns a value that identifies the running server processes.
         """
         self.answers = 0
         self.reads = 0
@@ -93,7 +92,7 @@ class History:
 
     @property
     def agreed(self) -> int:
-        """The newest protocol version that every server must accept."""
+        """The protocol version that the cluster has agreed on."""
         return min([self.model.state.protocol, *self.leaders_protocols()])
 
     def on_leader(self, node: NodeId, boot: int, ballot: Ballot) -> None:
@@ -110,21 +109,24 @@ class History:
         return len(self._leaders)
 
     def on_applied(self, who: str, entry: Entry) -> bool:
-        """Check an entry that a server has applied, and return whether it is the first to do so."""
+        """Check an entry that a server has applied. Return True if no server applied it earlier."""
         index = entry.index
         if self.has_forked:
             return False
         if index < len(self.hashes):
             if self.hashes[index] != entry.hash:
                 raise SafetyViolation(
-                    f"{who} and other servers applied different entries at index {index}"
+                    f"{who} applied a different entry at index {index} than the other servers did"
                 )
             return False
         if index != len(self.hashes):
             raise SafetyViolation(f"{who} applied entry {index} out of order")
         self.hashes.append(entry.hash)
         if entry.time_us < self.time_us:
-            raise SafetyViolation(f"{who} applied entry {index}, whose timestamp goes backwards")
+            raise SafetyViolation(
+                f"{who} applied entry {index}, which has an earlier timestamp than the previous "
+                "entry"
+            )
         if entry.kind == EntryKind.VOTERS and not self._shared_log:
             self._on_voters(who, entry)
         self._entries.append(entry)
@@ -149,7 +151,8 @@ class History:
             return
         if position.index >= len(self.hashes):
             raise SafetyViolation(
-                f"{who} installed a snapshot at entry {position.index}, which no server has applied"
+                f"{who} installed a snapshot at entry {position.index}, but no server has "
+                "applied that entry yet"
             )
         if self.hashes[position.index] != position.hash:
             raise SafetyViolation(
@@ -201,7 +204,7 @@ class History:
             )
         if (owner := self.model.owners[session]) != call.client:
             raise SafetyViolation(
-                f"command {what} was acknowledged, but its session belongs to another client, "
+                f"command {what} was acknowledged to the wrong client; the session belongs to "
                 f"{owner}"
             )
         expected = self.model.outcomes[session, number]
@@ -212,8 +215,8 @@ class History:
         if not expected.replayed:
             if seq <= call.floor[0]:
                 raise SafetyViolation(
-                    f"command {what} was assigned seq {seq}, although a client had already seen "
-                    f"position {call.floor} before the command was submitted"
+                    f"command {what} got seq {seq}, which is too low: a client saw position "
+                    f"{call.floor} before the command was submitted"
                 )
             self._check_fifo(call, seq)
         self.observed = max(self.observed, (seq, 0))
@@ -245,7 +248,7 @@ class History:
         if call.protocol <= call.agreed:
             why = f"the cluster had already switched to protocol {call.agreed}"
         elif "does not answer" not in message:
-            why = f"all servers are up to date, but the error says: {message}"
+            why = f"all servers are up to date, so this error message is wrong: {message}"
         elif call.acquainted is not None and call.acquainted == self.acquainted():
             why = "every server already knew the versions of all the others"
         else:
@@ -256,7 +259,7 @@ class History:
         )
 
     def on_unavailable(self, session: int, number: int) -> None:
-        """Record that a client was promised that its command will never take effect."""
+        """Record that a command was reported as failed, so it must never take effect."""
         if number:
             self._reported_failed.append((session, number))
 
@@ -281,8 +284,8 @@ class History:
         self.reads += 1
         if seq < floor[0]:
             raise SafetyViolation(
-                f"stale read: {client} read data at seq {seq}, although a client had already "
-                f"seen the later position {floor}"
+                f"stale read: {client} read data at seq {seq}, but a client had already seen "
+                f"newer data (position {floor})"
             )
         if seq > self.model.seq:
             raise SafetyViolation(

@@ -78,7 +78,7 @@ class SimClient(Process):
             self._random, world.history, any_command=world.seed >= LATER_SEEDS
         )
         self._watch = SimWatch(self.name, world.history, self._random) if not number else None
-        """The watch, which only client 0 runs, because each watch doubles the traffic."""
+        """The client's watch, or None. To limit traffic, only client 0 runs a watch."""
         self._watching = 0
         """Call number of the watch's pending query."""
         self._resend: list[WorkloadCommand] = []
@@ -86,7 +86,7 @@ class SimClient(Process):
         self._final: list[int] = []
         self.session: ClientSession | None = None
         self.key: bytes | None = None
-        """The cluster key that the client uses, or from which its credential was made."""
+        """The cluster key. The client uses it either directly or through a derived credential."""
         self.denied = False
         """Whether the client has lost access until it restarts, for example by revocation."""
         self.predates_restore = False
@@ -145,9 +145,8 @@ class SimClient(Process):
         self.wake(world.now + 10)
 
     def _secret(self) -> bytes | Credential | None:
-        """Choose at random whether the client uses the cluster key or a new credential.
-
-        Return the chosen secret, or None if the run is not encrypted.
+        """Return the cluster key or a new credential, at random. Return None if encryption is
+        off.
         """
         world = self.world
         self.key = world.key if world.plan.sealed else None
@@ -204,7 +203,7 @@ class SimClient(Process):
     def _submit(self, order: WorkloadCommand, timeout_us: int = 0) -> int:
         """Submit a command and return its call number.
 
-        Without `timeout_us`, the call gets the run's timeout and may be cancelled at random.
+        If `timeout_us` is 0, the default timeout applies and the call may be cancelled at random.
         """
         assert self.session is not None
         world = self.world
@@ -280,9 +279,8 @@ class SimClient(Process):
         self.wake(self.world.now)
 
     def write_and_read(self) -> None:
-        """Submit one more write and one more read after `wind_up`.
-
-        `final_done` becomes true when both calls have completed.
+        """Submit another final write and read. `final_done` becomes true when both have
+        completed.
         """
         pending = self._final if self.alive else []
         self.final_done = False
@@ -294,10 +292,10 @@ class SimClient(Process):
         self._incarnation, self.winding_up, self.who = 1, True, self.name
 
     def on_restore(self) -> None:
-        """Relax the checks on pending calls after the cluster is restored from a backup.
+        """Relax the checks on pending calls after a backup is restored.
 
-        The restored cluster may answer these calls, and it has a shorter history than the client
-        has seen.
+        The restore discards recent changes, so these calls may return older data than the client
+        has already seen.
         """
         self.predates_restore = True
         for call in self._calls.values():
@@ -362,8 +360,8 @@ class SimClient(Process):
         if completion.error is not None:
             if isinstance(completion.error, HistoryMismatch) and not self.predates_restore:
                 raise SafetyViolation(
-                    f"{self.who} raised HistoryMismatch although the cluster was not restored "
-                    f"from a backup: {completion.error}"
+                    f"{self.who} raised HistoryMismatch, but no backup was restored: "
+                    f"{completion.error}"
                 )
             if isinstance(completion.error, PermissionDenied) and self.denied:
                 self._restart_with_new_credential()
@@ -406,8 +404,7 @@ class SimClient(Process):
     def _has_expired(self, command: PendingCommand | None) -> bool:
         """Return whether the command's session has expired.
 
-        A wrong clock can make a session look unused for a day. The command's outcome is then
-        unknown, and the client continues in a new session.
+        Sessions expire after an idle day, so a clock that jumps ahead can expire one early.
         """
         sessions = self.world.history.model.sessions
         gone = command is not None and command.stream.session not in sessions

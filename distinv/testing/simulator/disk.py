@@ -26,9 +26,7 @@ class Disk:
         self._synced: Callable[[int], None] = lambda write_id: None
         self._syncing = False
         self._staged: list[tuple[int, int]] = []
-        """The writes that are not durable yet, as pairs of the engine's write id and the storage's
-        write id.
-        """
+        """Writes that are not durable yet, as (engine write id, storage write id) pairs."""
         self.stalled_until = 0
         self.full_until = 0
         self.rotten = False
@@ -89,7 +87,10 @@ class Disk:
         self.stalled_until = max(self.stalled_until, until)
 
     def rot(self, fraction: float) -> int:
-        """Flip a bit in the entry at this fraction of the log. Return its index, or 0 if none."""
+        """Corrupt one log entry and return its index, or 0 if the log is empty.
+
+        `fraction` selects the entry: 0 is the start of the log, and 1 is the end.
+        """
         base = self._storage.base_index
         index = base + int(fraction * (self.last_index - base)) + 1
         if index > self.last_index:

@@ -1,11 +1,9 @@
 """Limits on how many disks and voters the simulator may take away from a cluster.
 
-A cluster cannot make progress without a majority of its voters. The simulator may therefore require
-progress only if a majority of the voters keep their disks. This must hold for every voter set that
-any server considers active, and for every voter set that may come next.
+A cluster needs a majority of its voters to make progress, so a majority must keep their disks. This
+rule applies to every voter set that is in use or may be used next.
 
-A corrupted disk counts as lost immediately. The affected server keeps running, voting and taking
-part in voter changes, but it cannot restart.
+A corrupted disk counts as lost, because its server can keep running but can never restart.
 """
 
 from __future__ import annotations
@@ -40,14 +38,16 @@ class FaultBudget:
         self._lost: list[NodeId] = []
         """Ids of servers whose disks were lost."""
         self._removed: list[NodeId] = []
-        """Servers whose removal from the voters was requested. It may take effect much later."""
+        """Servers that the cluster was asked to remove from the voters. The removals may still be
+        pending.
+        """
 
     # --- fault phase --------------------------------------------------------------------------
 
     def may_lose(self, server: SimServer, *, rots: bool = False) -> bool:
         """Return whether the fault budget allows the server to lose its disk.
 
-        If `rots` is true, the disk would be corrupted now and lost when the server next starts.
+        Pass `rots=True` if the disk will be corrupted instead of wiped.
         """
         sets = self.sets()
         if not sets or not server.disk.last_index:
@@ -67,12 +67,12 @@ class FaultBudget:
         )
 
     def may_remove(self, server: SimServer) -> bool:
-        """Return whether the simulator may ask the cluster to remove this server from the voters.
+        """Return whether it is safe to remove this server from the voters.
 
-        Removal is unsafe in two cases. First, suppose that one of three voters has a corrupted
-        disk. Removing another voter could make the corrupted server the only voter, and its next
-        crash would stop the cluster. Second, a leader may not have noticed yet that a server lost
-        its disk. The leader could then promote that server to replace the removed voter.
+        Removal is unsafe in two cases:
+
+        - A server with a corrupted disk could end up as the only voter.
+        - The leader could promote a replacement without knowing that the replacement lost its disk.
         """
         if self._considered_reachable(self._lost):
             return False
@@ -92,10 +92,10 @@ class FaultBudget:
         )
 
     def _may_shrink(self, lost: Sequence[NodeId], removed: Sequence[NodeId]) -> bool:
-        """Return whether most voters would still be healthy after removals and evictions.
+        """Return whether a majority of the voters would still be healthy after the voter set
+        shrinks.
 
-        This assumes the worst case, in which the voter set shrinks as far as possible and keeps
-        every unhealthy server.
+        Assume the worst case: as many voters as possible are removed, and healthy ones go first.
         """
         eligible = {
             node for node in lost if node not in self._lost or self._considered_reachable([node])
@@ -114,11 +114,10 @@ class FaultBudget:
         return True
 
     def might_form_second_cluster(self, server: SimServer) -> bool:
-        """Return whether wiping this server's disk could lead to the creation of a second cluster.
+        """Return whether wiping this server's disk could create a second cluster.
 
-        Uninitialized servers create a cluster once they have found the expected number of servers.
-        The ids of wiped servers count toward that number, because peers remember old ids for a
-        while.
+        Servers with empty disks create a new cluster once they have discovered enough server ids. A
+        wiped server can be counted twice, because its peers still remember its old id.
         """
         uninitialized = [
             each for each in self._servers if each is server or not each.disk.last_index
@@ -141,10 +140,7 @@ class FaultBudget:
             self._removed.append(server.node_id)
 
     def _left_after_removals(self, voters: Sequence[NodeId]) -> int:
-        """Return how many of these voters will remain after all pending removals.
-
-        Return 0 if all of them are being removed. Another server then replaces the last voter.
-        """
+        """Return how many of these voters will remain after all pending removals."""
         stay = [voter for voter in voters if voter not in self._removed]
         return odd_voters(len(stay), self._limits.voters_max) if stay else 0
 
@@ -160,13 +156,12 @@ class FaultBudget:
     def choose_quorum(self) -> list[SimServer]:
         """Choose the servers that recover when fault injection ends.
 
-        The result is the smallest possible quorum if that is safe. Otherwise it is every server
-        with an intact disk.
+        Choose the smallest possible quorum, unless the faulty servers could then become a majority
+        of the voters. In that case, choose every server with an intact disk.
 
-        The remaining servers must never be able to form a majority, because they may look healthy
-        for long enough to be promoted. A voter that lost its disk counts as faulty until it is
-        replaced. Pending removals matter too: five voters may shrink to three, and two of those
-        three may have stalled disks.
+        Faulty servers can become a majority in two ways. They may look healthy for long enough to
+        be promoted, or pending removals may shrink the voter set. A voter that lost its disk counts
+        as faulty until it is replaced.
         """
         intact = [server for server in self._servers if not server.disk.rotten]
         sets = self.sets()

@@ -37,19 +37,18 @@ MS = 1_000
 SERVER_EVENTS = 250
 """Events (datagrams and turns) per second that an idle server generates."""
 CALL_EVENTS, CALL_SERVER_EVENTS = 6, 4
-"""Estimated cost of one client call: `CALL_EVENTS` events, plus `CALL_SERVER_EVENTS` per server.
+"""Estimated number of events per client call: a fixed part, and a part for each server.
 
-The watch accounts for half of `CALL_EVENTS`. These values and `SERVER_EVENTS` were measured without
-faults, with 1 to 7 servers and 8 to 200 calls per second. For most runs, the error of the estimate
-is less than a third.
+Half of the fixed part comes from the watch. The numbers were measured without faults, with 1 to 7
+servers and 8 to 200 calls per second. The estimate is usually accurate to within a third.
 """
 
 
 def draw_pace(random: Random, servers: int) -> tuple[int, int, int]:
     """Return the fault phase's length (us), the mean call interval (us) and the event budget.
 
-    An election takes 300 to 600 ms, so most runs last for several elections, while a few are short
-    and busy. Clients call as often as the remaining event budget allows.
+    Most runs are long enough for several elections, which take 300 to 600 ms each. Events that the
+    servers do not need are spent on client calls.
     """
     events = random.randrange(2_000, 5_000)
     low_us, high_us = random.choice(_LENGTHS_US)
@@ -68,9 +67,9 @@ _LENGTHS_US = (
     (2_200 * MS, 3_500 * MS),
 )
 _KINDS_FIT_US = 2_000 * MS
-"""The run length for which the fault intervals in `_Draw.kinds` were chosen.
+"""The fault intervals in `_Draw.kinds` assume a run of this length.
 
-Shorter runs use proportionally shorter intervals.
+They are scaled down for shorter runs.
 """
 
 
@@ -117,10 +116,10 @@ def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ..
 
 
 LATER_SEEDS = 10_000_000
-"""Seeds from this number upwards also use the newer faults (`draw_later`) and all command types.
+"""First seed that uses the newer faults (`draw_later`) and all command types.
 
-All default seeds are above this number. Tests and the manual use lower seeds, so that adding a
-fault or an operation does not change their runs.
+Campaigns use higher seeds by default. Tests and the manual use lower seeds, whose runs stay the
+same when a fault or an operation is added.
 """
 
 
@@ -157,10 +156,7 @@ time between faults, and a function that creates a fault for a given time.
 
 
 class _Draw:
-    """Generates faults from the random parameters of one run.
-
-    Most faults are timed to end before the fault phase does.
-    """
+    """Generates the random faults for one run. Most faults end within the fault phase."""
 
     def __init__(self, random: Random, servers: int, clients: int, duration_us: int) -> None:
         self._random = random

@@ -1,8 +1,7 @@
 """The faults that the simulator can inject, one class per kind.
 
-A plan contains a list of faults (see `plan.py`). A fault whose target does not exist, such as a
-leader before the first election, does nothing. Any subset of a plan's faults is therefore a valid
-plan.
+A fault does nothing if its target does not exist (for example, if there is no leader yet). Faults
+therefore do not depend on each other, and any of them can be removed from a plan (see `plan.py`).
 """
 
 from __future__ import annotations
@@ -209,20 +208,19 @@ class Trap(Fault):
 class Eclipse(Trap):
     """Tests that a follower remembers its vote after a crash.
 
-    The leader's messages are dropped until a follower promises its vote to a new candidate. That
-    follower then crashes and restarts. Now the old leader's messages get through again, and the
-    candidate's messages are dropped for a while. If the follower has forgotten its promise, both
-    leaders can commit entries. The same happens if the follower sent the promise before writing it
-    to disk.
+    1. The leader's messages are dropped until a follower votes for a new candidate.
+    2. That follower crashes and restarts.
+    3. The old leader's messages get through again, and the candidate's messages are dropped.
+
+    If the follower lost its vote in the crash, both leaders can now commit entries.
     """
 
     dark_us: int
 
     def __str__(self) -> str:
         return (
-            f"all messages from the leader are dropped for {_ms(self.dark_us)}; the first server "
-            f"that votes for another server will crash {self.how} and stay down for "
-            f"{_ms(self.down_us)}"
+            f"the leader's messages are dropped for {_ms(self.dark_us)}; the first server to "
+            f"vote for a new leader will crash {self.how} and stay down for {_ms(self.down_us)}"
         )
 
     def inject(self, run: Simulation) -> bool:
@@ -323,7 +321,7 @@ class Revoke(Fault):
     client: int
 
     def __str__(self) -> str:
-        return f"the name of client-{self.client} is revoked"
+        return f"access is revoked for client-{self.client}"
 
     def inject(self, run: Simulation) -> bool:
         leaders = run.servers_at(LEADER)
@@ -539,7 +537,7 @@ class Fill(Fault):
 
 @frozen
 class Rot(Fault):
-    """A bit flips in a stored entry. This affects at most a minority of the disks."""
+    """A bit flips in a stored log entry. Only a minority of the disks are ever corrupted."""
 
     target: str
     fraction: float
@@ -547,8 +545,8 @@ class Rot(Fault):
 
     def __str__(self) -> str:
         return (
-            f"a log entry is corrupted on the disk of {self.target}, {self.fraction:.0%} of the "
-            "way through the log"
+            f"one log entry on {self.target} is corrupted (at {self.fraction:.0%} of the log's "
+            "length)"
         )
 
     def inject(self, run: Simulation) -> bool:
@@ -559,7 +557,7 @@ class Rot(Fault):
             index = server.disk.rot(self.fraction)
             if index:
                 run.world.note(
-                    server.name, f"suffers disk corruption: one bit of entry {index} is flipped"
+                    server.name, f"has a corrupted disk: one bit of entry {index} is flipped"
                 )
                 struck = True
         return struck

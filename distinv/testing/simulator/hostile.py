@@ -15,8 +15,8 @@ from distinv.entry import Ballot, NodeId
 
 
 class _Hostile:
-    """Base class of the misbehaving elections. It calls `act` on every callback, and sets a timer
-    every 10 ms.
+    """Base class of the misbehaving elections. `act` runs on every event and at least every 10
+    ms.
     """
 
     def __init__(self, context: ElectionContext) -> None:

@@ -80,7 +80,7 @@ def read_unconfirmed() -> AbstractContextManager[None]:
 
 
 def promise_before_sync() -> AbstractContextManager[None]:
-    """A promise is sent before it is durable."""
+    """A server sends its vote (a `Promise` message) before writing the vote to disk."""
     original = Node.hold
 
     def hold(node: Node, effect: Effect) -> None:
@@ -134,7 +134,9 @@ def old_set_forgotten() -> AbstractContextManager[None]:
 
 
 def released_too_early() -> AbstractContextManager[None]:
-    """A departing server may stop before the followers know that its removal is committed."""
+    """A server that leaves the cluster stops too early, before the followers know that its removal
+    is committed.
+    """
 
     def is_known(changes: Reconfiguration) -> bool:
         return changes._node.commit >= changes._node.log.voter_indexes[-1]
@@ -161,9 +163,7 @@ def learner_promises_nothing() -> Iterator[None]:
 
 
 def silent_keeps_its_seat() -> AbstractContextManager[None]:
-    """When voters are removed, the servers with the lowest ids stay voters even if they are
-    down.
-    """
+    """The leader chooses which voters to keep by id alone, so it may keep servers that are down."""
 
     def by_seat(members: Sequence[Member], leader: NodeId) -> list[Member]:
         return sorted(members, key=lambda each: (each.node != leader, each.node))

@@ -29,10 +29,10 @@ from distinv.wire.batch import (
 )
 
 HistoryPosition: TypeAlias = tuple[int, int]
-"""A position in the history, as a pair of numbers.
+"""A position in the history, as a (seq, expiries) pair.
 
-The first number is the seq of the latest command. Reservations can expire between commands, so the
-second number counts the later log entries that expired a reservation.
+`seq` identifies the latest command. `expiries` counts the log entries since that command in which a
+reservation expired.
 """
 
 
@@ -172,11 +172,10 @@ class LogModel(ReferenceModel):
         steps.append((self.position, value))
 
     def states_at(self, what: LevelKey | int, seq: int) -> list[tuple[HistoryPosition, Any]]:
-        """Return every value that a stock level or a reservation had while the latest seq was
-        `seq`.
+        """Return the values that a read at `seq` may return for a stock level or a reservation.
 
         Each value is paired with its position in the history. An unused stock level has zero
-        quantities, and a reservation that does not exist has the value None.
+        quantities, and a missing reservation is None.
         """
         steps = self._steps.get(what, [])
         first = bisect(steps, (seq, 0), key=lambda step: step[0])

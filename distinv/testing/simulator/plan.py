@@ -28,7 +28,7 @@ ELECTIONS = ("bully", "ring")
 MULTICASTS = ("fanout", "group")
 SERVERS_MAX = 7
 EVENTS_FACTOR = 2
-"""The fault phase ends early if a run has this many times more events than planned."""
+"""The event limit of the fault phase, as a multiple of the expected number of events."""
 
 SLOW_SYNC_US = 100 * MS
 """Minimum sync time of a slow disk, such as an SD card or a rebuilding RAID array."""
@@ -72,7 +72,7 @@ class Plan:
     born: bool
     """Whether the cluster is already bootstrapped, with the first entry on the voters' disks."""
     starts_us: int
-    """All initial servers start within this time after the run begins."""
+    """Maximum delay before each initial server starts."""
     slow_disk: int
     """Number of the server whose disk is 100 times slower, or -1 for none."""
     cancel: float
@@ -87,17 +87,15 @@ class Plan:
     think_us: int
     """Maximum time that a caller waits before its next call."""
     tight: bool
-    """Whether the run uses very small limits.
-
-    With these limits, even a short run involves chunking, evictions and disk reads.
+    """Whether to use very small limits, so that even a short run triggers chunking, evictions and
+    disk reads.
     """
     duration_us: int
     """Duration of the fault phase, which is followed by the liveness phase."""
     events: int
     """Maximum number of events in the fault phase.
 
-    A few runs have far more events than `fault_generator.draw_pace` expects, for example because an
-    election floods the network. This limit stops those runs.
+    This stops runaway runs, such as those in which an election floods the network.
     """
     late: tuple[int, ...]
     """Servers that start late, through an `Arrive` fault or in the liveness phase.
@@ -128,10 +126,7 @@ class Plan:
     Shrinking varies it to get different delays, losses and workloads for the same plan.
     """
     multicast: str = MULTICASTS[0]
-    """Name of the multicast plugin.
-
-    The plugin is never chosen at random, so each one needs its own campaign.
-    """
+    """Name of the multicast plugin. This setting is never chosen at random."""
     shared_log: bool = False
     """Whether commands are ordered by a log service instead of by a leader.
 
@@ -140,11 +135,10 @@ class Plan:
 
     @property
     def timeout_factor(self) -> int:
-        """Multiplier for the progress timeouts, which must be longer if the disks are slow.
+        """Factor by which timeouts are extended if the disks are slow.
 
-        An election takes four disk syncs, and a client's first command takes two more. Up to two
-        servers may also have promised a higher ballot. Each of them needs eight more syncs and
-        another election to rejoin.
+        Recovery takes many disk syncs: four for an election, and two for a client's first command.
+        Up to two servers may each need eight more syncs and another election to rejoin.
         """
         return 5 if self.sync_us >= SLOW_SYNC_US else 1
 
@@ -165,11 +159,11 @@ class Plan:
         )
 
     def expect(self, number: int) -> int:
-        """Return the number of servers that an uninitialized server waits for.
+        """Return how many servers this server must discover before it creates a cluster.
 
-        Each initial server waits for exactly the number of initial servers, so that only one
-        cluster is bootstrapped. A late server waits for more servers than will ever arrive with it,
-        so it joins the existing cluster instead.
+        For an initial server, this is the number of initial servers, so only one cluster can form.
+        For a late server, the number is too high to reach, which forces it to join the existing
+        cluster.
         """
         alone = self.born or not self.late or number in self.late
         return self.servers if alone else self.servers - len(self.late)
@@ -291,7 +285,10 @@ def _value(name: str, text: str, like: object) -> object:
 
 
 def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
-    """Generate a seed's plan. `hostile` forces or forbids a hostile election; None is random."""
+    """Generate the plan for a seed.
+
+    `hostile` selects whether the election misbehaves. If it is None, the choice is random.
+    """
     random = Random(f"plan {seed}")
     servers = random.choice((1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7))
     clients, callers = random.choice((1, 2, 3, 4)), random.choice((1, 1, 3, 10))

@@ -1,8 +1,10 @@
 """Restores the cluster from a backup while clients keep running. Some runs end with this fault.
 
-Three things must hold afterwards. The restored ledger must contain every command that is
-acknowledged after the restore. A watch must fail if it resumes from a change that the restore
-discarded. New clients must be served.
+After the restore:
+
+- Every newly acknowledged command must appear in the ledger.
+- A watch must fail if it resumes from a discarded change.
+- The cluster must serve new clients.
 """
 
 from __future__ import annotations
@@ -72,7 +74,7 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
         if not run_commands([newcomer]):
             return "liveness: the commands of a new client did not complete after the restore"
     if not run_commands(run.clients):
-        return "liveness: a client that started before the restore is still waiting for a response"
+        return "liveness: after the restore, an existing client is still waiting for a response"
     for client in run.clients:
         client.crash()
     if not run_commands(run.clients) or not world.run_until(

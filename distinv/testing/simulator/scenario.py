@@ -1,9 +1,8 @@
 """Support for scripted scenarios, which replace a plan's random faults.
 
-A script is a generator that waits for a condition, never for a guessed time, and then takes its
-next step. Everything else (delays, losses, clocks, disks, clients and elections) is generated from
-the seed, so one script can run in any number of environments. If an awaited condition never becomes
-true, the run fails, because a script that does not reach its scenario tests nothing.
+A script is a generator. It yields a condition, and resumes when the condition is true. If that
+never happens, the run fails. Delays, losses, clocks, disks, clients and elections still depend on
+the seed, so each seed tests the script under different conditions.
 """
 
 from __future__ import annotations
@@ -119,9 +118,7 @@ class Scenario:
         self._script = schedule.script(self)
         self._awaited: Until | Heal | None = next(self._script, None)
         self.healing: tuple[SimServer, ...] | None = None
-        """The servers named in the script's `Heal` step, or None until the script reaches that
-        step.
-        """
+        """The servers that the script has chosen to repair, or None before its `Heal` step."""
 
     # --- interface for the simulation ---------------------------------------------------------
 
@@ -163,7 +160,7 @@ class Scenario:
         return Until(what, holds, within_us)
 
     def eventually(self, what: str, holds: Callable[[], object]) -> Until:
-        """Wait for a condition that must become true even while the current faults are active."""
+        """Wait for a condition, and report a liveness failure if the wait times out."""
         return Until(what, holds, is_required=True)
 
     def sleep(self, us: int, unless: Callable[[], object] = lambda: False) -> Until:
@@ -196,7 +193,9 @@ class Scenario:
         self.log(f"{server.name} leads")
 
     def copy_one(self) -> Generator[Until, None, tuple[SimServer, SimServer]]:
-        """Return a random server and a copy of it, made after the server has applied entries."""
+        """Wait until a random server has applied some entries, then copy it. Return both
+        servers.
+        """
         original = self.random.choice(self.servers)
         yield self.until("the server has applied some log entries", lambda: original.applied > 2)
         yield self.sleep(self.random.randrange(300 * MS))

@@ -1,7 +1,7 @@
 """Scripted scenarios in which data could be lost, most of them involving voter changes.
 
-`distinv simulate --schedule NAME` runs a scenario in an environment generated from a seed (see
-`scenario.py`). The function names and their parameter `stage` are kept for backward compatibility.
+Run one with `distinv simulate --schedule NAME` (see `scenario.py`). For backward compatibility, do
+not rename the functions or their `stage` parameter.
 """
 
 from __future__ import annotations
@@ -38,12 +38,11 @@ def _schedule(
 
 @_schedule("unsynced-change", servers=3, late=(1, 2))
 def unsynced_change(stage: Scenario) -> Script:
-    """A sole voter loses power before it has synced its change from one voter to three.
+    """The only voter adds two more voters, but loses power before it has saved that change.
 
-    The two new servers have the voter change on disk, but the leader does not. The new servers
-    therefore believe that they are two of three voters, although they had no vote before the
-    change. When the original voter restarts, it knows nothing of the change and commits entries on
-    its own.
+    The two new servers have saved the change, so they believe that they form a majority of three
+    voters. The original voter restarts, believes that it is still the only voter, and commits
+    entries on its own.
     """
     alone, *newcomers = stage.servers
     yield stage.until("the sole voter leads", lambda: alone.leads)
@@ -89,9 +88,14 @@ def unsynced_change(stage: Scenario) -> Script:
 def swap_and_election(stage: Scenario) -> Script:
     """The replacement of a voter races with a leader election.
 
-    The leader L appends a change from {L, A, B} to {L, A, N}, and is partitioned before the change
-    commits. L is partitioned either alone, or together with N (a majority of the new set), or after
-    A has stored the change. The others elect a leader, which may or may not know about the change.
+    The leader L starts to change the voters from {L, A, B} to {L, A, N}. Before the change commits,
+    L is cut off in one of three ways:
+
+    - L is isolated alone.
+    - L is isolated together with N, so the two form a majority of the new voters.
+    - L is isolated after A has stored the change.
+
+    The other servers then elect a leader, which may not know about the change.
     """
     yield stage.wait_for_leader()
     leader = stage.leader
@@ -121,7 +125,7 @@ def swap_and_election(stage: Scenario) -> Script:
         )
     stage.partition([leader, newcomer] if how == "with the newcomer" else [leader])
     yield stage.until(
-        "another server leads in a later term",
+        "another server has become the leader in a later term",
         lambda: any(each.leads and stage.node(each).promised > ballot for each in (kept, goes)),
     )
     yield stage.sleep(stage.random.randrange(1_000 * MS))
@@ -136,9 +140,8 @@ def swap_and_election(stage: Scenario) -> Script:
 def leavers_switched_off(stage: Scenario) -> Script:
     """After a change from five voters to three, the removed servers stop and the leader crashes.
 
-    Two voters survive, and one of them has never received the voter change. The two must still make
-    progress, because the cluster confirms a removal only when it no longer needs the removed
-    server.
+    One of the two surviving voters has missed the change. The cluster must still make progress
+    without the removed servers.
     """
     yield stage.wait_for_leader()
     leader = stage.leader
@@ -179,8 +182,8 @@ def leavers_switched_off(stage: Scenario) -> Script:
 def removed_while_one_is_down(stage: Scenario) -> Script:
     """One of five servers is down, a second is removed, and a third crashes.
 
-    Three voters remain after the removal. If the server that is down were among them, the crash
-    would cost the cluster its quorum, even though three servers are still running.
+    The removal leaves three voters. All three must be running servers, or the cluster could lose
+    its quorum in the crash.
     """
     yield stage.wait_for_leader()
     leader = stage.leader
@@ -217,10 +220,10 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
 def promoted_unaware(stage: Scenario) -> Script:
     """The leader crashes before a promoted server has learned of its promotion.
 
-    The cluster commits a change from three voters to five. One old voter and one new voter never
-    receive the change. Then the leader and the other new voter crash. The surviving new voter still
-    considers itself a learner. It must respond to candidates anyway, because there is no quorum
-    without it.
+    The cluster grows from three voters to five, but one old voter and one new voter miss the
+    change. Then the leader and the other new voter crash. The election now needs all three
+    survivors. The surviving new voter must therefore vote, although it believes that it is still a
+    learner.
     """
     newcomers = stage.servers[3:]
     yield stage.wait_for_leader()
@@ -261,9 +264,9 @@ def promoted_unaware(stage: Scenario) -> Script:
 def promise_and_restart(stage: Scenario) -> Script:
     """A server votes for a new leader, restarts, and then hears only from the old leader.
 
-    The old leader was paused, and resumes as if nothing had happened. The new leader has enough
-    votes, but its messages are dropped for a moment. The restarted server must not help the old
-    leader to commit anything, or the two leaders would commit conflicting entries.
+    The old leader was paused during the election, so it believes that it still leads. The restarted
+    server must reject the old leader's entries. Otherwise the two leaders could commit conflicting
+    entries.
     """
     yield stage.wait_for_leader()
     old = stage.leader
@@ -304,12 +307,11 @@ def promise_and_restart(stage: Scenario) -> Script:
 
 @_schedule("copied-directory", servers=3)
 def copied_directory(stage: Scenario) -> Script:
-    """A running server's directory is copied, and a second process starts from the copy.
+    """A running server's directory is copied, and a duplicate server starts from the copy.
 
-    The second process has the same server id but an outdated log, so it could contradict what the
-    first process has promised and acknowledged. Every time the second process starts, it must
-    detect the first one and stop before it sends anything under that id. The first process keeps
-    running and raises an alarm.
+    The duplicate has the same id but an outdated log, so it could contradict the original server.
+    On every start, the duplicate must detect the conflict and stop before it uses the id. The
+    original server keeps running and raises an alarm.
     """
     yield stage.wait_for_leader()
     original, copy = yield from stage.copy_one()
@@ -318,7 +320,7 @@ def copied_directory(stage: Scenario) -> Script:
     if stage.random.random() < 0.5:
         yield from stage.make_lead(stage.random.choice(stage.servers))
     yield stage.until(
-        "the original server has applied new entries since it was copied",
+        "the original server has applied entries that its duplicate lacks",
         lambda: original.applied > copied,
     )
     for _ in range(stage.random.randrange(1, 4)):
@@ -358,7 +360,7 @@ def moved_directory(stage: Scenario) -> Script:
     )
     moved.engine_started, moved_to = False, moved.disk.last_index
     yield stage.until(
-        "the server on the new machine has applied new entries since the move",
+        "the server has applied new entries on its new machine",
         lambda: new.applied > moved_to,
     )
     stage.run.start(moved)
@@ -384,9 +386,8 @@ def moved_directory(stage: Scenario) -> Script:
 def clock_ten_years_ahead(stage: Scenario) -> Script:
     """A server whose clock is ten years ahead becomes the leader.
 
-    All expiry is based on the timestamps that leaders write to the log, and log time never goes
-    backwards. The server must therefore not write its own time, and must transfer leadership to a
-    server whose clock agrees with the others. No session or idempotency key may expire.
+    If the server wrote its time to the log, all sessions and idempotency keys would expire. It must
+    instead transfer leadership to a server with a correct clock.
     """
     wrong = stage.random.choice(stage.servers)
     wrong.skew_us += TEN_YEARS_US
@@ -422,9 +423,9 @@ def clock_ten_years_ahead(stage: Scenario) -> Script:
 def clocks_a_day_ahead(stage: Scenario) -> Script:
     """All clocks start a day ahead, are corrected, and later jump ahead again briefly.
 
-    The clocks always agree with each other. The timestamps in the log cannot go backwards after the
-    correction, but they must keep advancing. Otherwise reservations would last an extra day, and
-    the run would not end. The second jump is so brief that the servers must ignore it.
+    After the correction, the log's timestamps are a day ahead of the clocks. The timestamps must
+    keep advancing anyway, or no reservation would expire for a day. The servers must ignore the
+    brief second jump.
     """
     for server in stage.servers:
         server.skew_us += DAY_US
@@ -450,17 +451,16 @@ def clocks_a_day_ahead(stage: Scenario) -> Script:
     time_us = stage.world.history.time_us
     stage.check(
         time_us < latest,
-        f"the latest timestamp in the log ({time_us}) did not follow the two-day clock jump",
+        f"the log's latest timestamp ({time_us}) is unaffected by the two-day clock jump",
     )
 
 
 @_schedule("copied-directory-unheard", servers=3)
 def copied_directory_unheard(stage: Scenario) -> Script:
-    """A duplicate of a server starts during a partition, and later meets the original server.
+    """A duplicate of a server starts while it is cut off from the cluster.
 
-    The duplicate passes its identity check, because it cannot reach any server. Once the two
-    processes can reach each other, the newer process must stop. It does not matter which process
-    the other servers have heard from.
+    The duplicate cannot see that its id is in use, so it starts normally. It must stop as soon as
+    it can reach the original server, even if the other servers already know the duplicate.
     """
     yield stage.wait_for_leader()
     original, copy = yield from stage.copy_one()
@@ -491,9 +491,9 @@ def copied_directory_unheard(stage: Scenario) -> Script:
 def disk_put_back(stage: Scenario) -> Script:
     """A follower's disk is rolled back, losing entries that the follower has acknowledged.
 
-    The follower must not keep its vote. Together with another lagging follower, it could elect a
-    leader that lacks an acknowledged command. It must instead rejoin with a new id, and the new id
-    must replace the old id as a voter. Finally, the leader crashes.
+    If the follower remained a voter, it could help to elect a leader that lacks those entries. It
+    must therefore rejoin with a new id, which replaces its old id in the voter set. The scenario
+    ends with a crash of the leader.
     """
     yield stage.wait_for_leader()
     server, copy = yield from stage.copy_one()
@@ -530,12 +530,11 @@ def disk_put_back(stage: Scenario) -> Script:
 
 @_schedule("leader-hidden-from-clients", servers=3)
 def leader_hidden_from_clients(stage: Scenario) -> Script:
-    """Only the servers can reach the leader, so followers forward the clients' commands.
+    """The clients cannot reach the leader, so followers forward their commands.
 
-    Forwarded attempts are then delayed on their way to the leader. A call times out, and its client
-    restarts and reuses the idempotency key. Next, the follower crashes, or the leader crashes,
-    transfers leadership or becomes reachable again. The delayed attempts may arrive long after
-    other attempts of the same commands have completed.
+    The forwarded commands are delayed. One client times out, restarts, and retries with the same
+    idempotency key. Then the follower crashes, or the leader crashes, transfers leadership or
+    becomes reachable again. A delayed command may arrive long after its retry has completed.
     """
     yield stage.wait_for_leader()
     # Clients without a session will have to open one through a follower.

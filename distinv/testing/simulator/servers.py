@@ -69,7 +69,7 @@ class WatchedMachine(StateMachine):
         if first and self.world.lines is not None:
             what = f"{len(applied)} commands" if applied else EntryKind(entry.kind).name.lower()
             text = (
-                f"is the first server to apply entry {entry.index} (term {entry.ballot.term}, "
+                f"applies entry {entry.index} before any other server (term {entry.ballot.term}, "
                 f"{what})"
             )
             self.world.trace(self.who, text)
@@ -119,7 +119,7 @@ class SimServer(Process):
         self._rolled_back = False
         """Whether the disk was replaced with an older copy, which may lack acknowledged entries."""
         self._identity_check: IdentityCheck | None = None
-        """The identity check in progress, during which the server does nothing else."""
+        """The startup check for a duplicate server id, or None if the check is not running."""
         self._pending_start: Callable[[], None] = lambda: None
         """Callback that starts the engine, using the state that `start` read from disk."""
         self.engine_started = False
@@ -155,7 +155,10 @@ class SimServer(Process):
         machine = self._open_store()
         recovered, begun = reconcile(machine, recovered, self._snapshots.installed(), self.name)
         if begun is not None:
-            world.note(self.name, f"resets its journal to start after entry {begun.position.index}")
+            world.note(
+                self.name,
+                f"reset its journal; the log now starts after entry {begun.position.index}",
+            )
             self.disk.commit([begun])
         if world.plan.sealed:
             self._keyring = Keyring(self.keys or world.keys, self._keep_keys)
@@ -225,9 +228,7 @@ class SimServer(Process):
             keyring=self._keyring,
             backend=self._backend(),
         )
-        world.note(
-            self.name, f"starts with a log that ends at entry {self.engine.node.log.last_index}"
-        )
+        world.note(self.name, f"started; last log entry is {self.engine.node.log.last_index}")
         self.wake(world.now + 10)
 
     def _backend(self) -> Backend | None:
@@ -268,9 +269,9 @@ class SimServer(Process):
         self.node_id = NodeId(0)
 
     def _restart_empty(self) -> None:
-        """Restart with an empty disk after detecting a rollback, as the real driver does.
+        """Restart with an empty disk after detecting a rollback, as a real server does.
 
-        A false detection is a safety violation, because it would cost the cluster a healthy voter.
+        Raise SafetyViolation if the disk was not actually rolled back.
         """
         if not self._rolled_back:
             raise SafetyViolation(f"{self.name} reported a disk rollback that never happened")
@@ -310,9 +311,7 @@ class SimServer(Process):
         self.take_copy(copy)
 
     def restore(self, backup: Snapshot) -> Skip:
-        """Restore a backup as `distinv restore` does. Return the seqs and ids that the new cluster
-        skips.
-        """
+        """Restore a backup as `distinv restore` does. Return the skipped seqs and ids."""
         world, head = self.world, backup.head
         self.node_id = node = world.random_id()
         voters = VoterSet("shop", world.random_id(), (Voter(node, self.name),))
@@ -572,14 +571,12 @@ class SimServer(Process):
     def _check_deferral(self, engine: Engine, now: int) -> None:
         """Check that the server is allowed to delay applying entries.
 
-        These are invariants 2 and 3 of `server/applier.py`. The checks on client responses cover
-        invariant 1.
+        See invariants 2 and 3 in `server/applier.py`.
         """
         node, queues = engine.node, engine.queues()
         if node.state is not ServerState.FOLLOWER or node.leader is None:
             raise SafetyViolation(
-                f"{self.name} delays applying entries, which only a follower with a known leader "
-                "may do"
+                f"{self.name} delays applying entries although it is not following a leader"
             )
         if queues["commands"] or queues["reads"] or queues["watchers"]:
             raise SafetyViolation(

@@ -1,13 +1,12 @@
 """Simulation on a shared log (`--set shared_log=True`), with the real relay and log worker.
 
-Faults are injected as usual. A fault that targets the leader hits a server that clients are using
-instead. Some faults also affect the in-memory log service (see `LogSimulation._inject`). The
-connection to that service is as unreliable as the network: calls fail before or after taking
-effect, and records arrive late or twice.
+Faults are injected as usual. There is no leader, so faults aimed at the leader hit a server that
+has clients. Some faults also affect the in-memory log service (see `LogSimulation._inject`). Calls
+to that service may fail before or after taking effect, and records may arrive late or twice.
 
 At the end of every fourth run the service loses records, and all servers must stop. In some other
-runs, the service is restored from a backup and all servers lose their disks. Only the clients can
-detect that loss.
+runs, the service is restored from a backup and all servers lose their disks. In those runs, only
+the clients can notice that records are missing.
 """
 
 from __future__ import annotations
@@ -145,7 +144,9 @@ class RelayServer(SimServer):
 
     def _on_lost(self, problem: LogLost) -> None:
         if not self.service.has_forgotten:
-            raise SafetyViolation(f"{self.name} wrongly reports lost records: {problem}")
+            raise SafetyViolation(
+                f"{self.name} reported that records were lost, but none were: {problem}"
+            )
         self.world.note(self.name, f"stops: {problem}")
         self.crash(0)
 
@@ -247,11 +248,10 @@ class LogSimulation(Simulation):
         super()._leave_broken(server, fault)
 
     def _behind(self) -> list[SimServer]:
-        """Return the servers that should have recovered, but are down or have not reached the
-        latest seq.
+        """Return the servers that should have recovered but are still down or lagging.
 
-        This compares seqs instead of log indexes. Empty records keep raising the log index, so a
-        server with a slow disk would never catch up.
+        Lag is measured by seq. The log index would not work, because empty records increase it all
+        the time.
         """
         seq = self.world.history.model.seq
         return [each for each in self._quorum if not each.engine or each.engine.machine.seq < seq]
@@ -266,8 +266,10 @@ class LogSimulation(Simulation):
         return True
 
     def back_up(self, random: Random) -> tuple[int, Restore]:
-        """Back up the data of the log service. Record n of the service corresponds to log entry n +
-        1.
+        """Back up the log service. Return the last entry's index and a function that restores the
+        backup.
+
+        An entry's index is its record number plus one.
         """
         backup = self.service.logs[_NAME].copy()
 
@@ -281,9 +283,9 @@ class LogSimulation(Simulation):
         return backup.last_index + 1, restore
 
     def _write_once_more(self, witness: RelayServer, timeout_us: int) -> bool:
-        """Write one more command, so that the rollback will lose at least one non-empty record.
+        """Write one more command, so that the rollback discards real data.
 
-        A server cannot detect the loss of an empty record that comes directly after a snapshot.
+        Servers do not always notice if only an empty record is lost.
         """
         world, client = self.world, self.clients[0]
         client.final_done = False
@@ -313,7 +315,7 @@ class LogSimulation(Simulation):
         self._restart(witness)
         if not self._write_once_more(witness, timeout_us):
             return f"liveness: {witness.name} did not apply any new command after it restarted"
-        world.note(_HOST, f"loses all records after record {earlier.last_index} in a rollback")
+        world.note(_HOST, f"is rolled back to record {earlier.last_index}; later records are lost")
         service.fail_over(random.randrange(200 * MS))
         service.logs[_NAME], service.has_forgotten, world.history.has_forked = earlier, True, True
         if random.random() < 0.5:

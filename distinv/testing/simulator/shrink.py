@@ -48,11 +48,10 @@ def failure_class(outcome: Outcome) -> str:
 
 
 class Shrinker:
-    """Searches for a smaller plan that fails in the same way as the run `failed`.
+    """Searches for a smaller plan that reproduces the failure in `failed`.
 
-    The `run` callback executes a candidate plan. Whenever a smaller plan fails, the `found`
-    callback receives that run and the number of runs so far. The attribute `best` holds the
-    smallest failing run.
+    `run` is called to execute each candidate plan. `found` is called with each smaller failing run
+    and the number of runs so far. `best` holds the smallest failing run.
     """
 
     def __init__(
@@ -90,9 +89,7 @@ class Shrinker:
     # --- steps --------------------------------------------------------------------------------
 
     def _accept(self, plan: Plan, numbers: tuple[int, ...], streams: int = STREAMS) -> bool:
-        """Run the plan with several random streams, and keep the plan if any run reproduces the
-        failure.
-        """
+        """Try the plan with several random number streams. Keep it if the failure occurs again."""
         for stream in (plan.stream, *(each for each in range(streams) if each != plan.stream)):
             if self.runs >= self._runs_max:
                 return False

@@ -51,7 +51,7 @@ from distinv.testing.simulator.world import FOREVER_US, Process, World
 PROGRESS_US = 20_000_000
 """Virtual time allowed for all work to finish after fault injection stops.
 
-Calls that began earlier may take up to 10 s of this time.
+This includes up to 10 s for calls that were already in progress.
 """
 
 EVENTS_MAX = 200_000
@@ -84,7 +84,7 @@ FAST_TIMING = {
     "snapshot_pace_us": 500,
     "identity_check_us": 30_000,
 }
-"""Shortened timers, so that a short run covers events that normally take seconds or minutes."""
+"""Shorter timer values, so that slow background tasks also happen during a short run."""
 
 ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, **HOSTILE}
 MULTICASTS: dict[str, MulticastFactory] = {"fanout": fanout, "group": group}
@@ -134,7 +134,7 @@ class Outcome:
     missed: tuple[int, ...]
     """The numbers of the faults that were skipped because their target did not exist.
 
-    A fault that is in neither `struck` nor `missed` was due after fault injection had stopped.
+    Faults scheduled after the end of the fault phase are not listed here.
     """
 
     def describe_plan(self) -> list[str]:
@@ -155,14 +155,14 @@ class Outcome:
         )
 
 
-_AFTER_FAULT_PHASE = "  (not injected: the fault was due after fault injection had stopped)"
+_AFTER_FAULT_PHASE = "  (not injected: the fault phase had already ended)"
 
 
 class Simulation:
     """One run of a plan.
 
-    `election` and `multicast` override the plan's choices, so that plugin authors can test their
-    own. A `schedule` replaces the plan's faults.
+    Pass `election` or `multicast` to test your own plugin. Pass `schedule` to run a scripted
+    scenario instead of the plan's faults.
     """
 
     server_class = SimServer
@@ -221,11 +221,10 @@ class Simulation:
         self._scenario = None if schedule is None else Scenario(schedule, self)
 
     def _acquainted(self) -> object:
-        """Identify the running server processes if each has heard from every member, or return
-        None.
+        """Return None until every running server has received a beacon from every cluster member.
 
-        This is the callback for `History.acquainted`. A server has heard from a peer once it has
-        received a beacon from that peer.
+        After that, return a value that identifies the running server processes. This method
+        implements `History.acquainted`.
         """
         servers = (*self.servers, *self.copies)
         engines = [server.engine for server in servers if server.engine is not None]
@@ -320,11 +319,11 @@ class Simulation:
         copy.take_copy(server)
         self.copies.append(copy)
         self.world.add(copy)
-        self.world.note(server.name, f"has its disk copied to {copy.name}")
+        self.world.note(server.name, f"is copied to a second machine, {copy.name}")
         return copy
 
     def crash(self, server: SimServer, down_us: int) -> None:
-        """Crash a server, and start it after `down_us` even if it was already down."""
+        """Crash a server if it is running, and schedule a restart after `down_us`."""
         server.crash()
         self.world.after(down_us, self._start_again, server)
 
@@ -484,9 +483,7 @@ class Simulation:
         return not self._behind() and not self._unexpired()
 
     def _behind(self) -> list[SimServer]:
-        """Return the recovered servers that have not applied every entry although they can reach
-        the leader.
-        """
+        """Return the recovered servers that should have caught up but have not."""
         last = len(self.world.history.hashes) - 1
         behind = [server for server in self._quorum if server.applied < last]
         if behind and any(server.leads for server in self.servers if server not in self._quorum):
@@ -494,10 +491,9 @@ class Simulation:
         return behind
 
     def _unexpired(self) -> list[int]:
-        """Return the ids of the reservations that still have to expire.
+        """Return the ids of the reservations that have not expired yet.
 
-        Once the log contains a timestamp, reservations must expire even if clients stop writing and
-        the clocks are wrong.
+        The list is empty if the log has no timestamp yet, since nothing can expire until then.
         """
         model = self.world.history.model
         return [row["id"] for row in model.state.held()] if model.state.time_us else []

@@ -67,7 +67,7 @@ def run_seed(
         except KeyboardInterrupt:
             smallest = shrinker.best
             print(
-                f"interrupted after {shrinker.runs} runs; showing the smallest so far",
+                f"interrupted after {shrinker.runs} runs; showing the smallest failure so far",
                 file=sys.stderr,
             )
         outcome = run(smallest.plan, trace=True, recording=recording)

@@ -38,8 +38,8 @@ class SimWatch:
         """Tokens of changes that a restore has undone."""
         self._restored = False
         self._must_fail = False
-        """Whether the watch must fail, because a restore has discarded the change at its current
-        position.
+        """Whether the watch is expected to fail, because its position is not in the restored
+        backup.
         """
 
     def on_restore(self) -> None:
@@ -57,9 +57,7 @@ class SimWatch:
 
     @property
     def answered(self) -> bool:
-        """Whether the watch has received a response. Only then may its next query wait for
-        changes.
-        """
+        """Whether the watch has received its first response."""
         return self._watch.answered
 
     @property
@@ -77,7 +75,7 @@ class SimWatch:
                 return  # The server has not reached the token yet, so it cannot validate it.
             for event in self._watch.read(history):
                 if self._must_fail:
-                    self._fail("resumed from a position that a restore had discarded")
+                    self._fail("resumed from a change that was lost when the backup was restored")
                 token = parse_token(event.token)
                 position = token.seq, token.number
                 if isinstance(event, Change):

@@ -13,7 +13,7 @@ from distinv.testing.simulator.checkers import History
 SKUS = ("apple", "Äpfel", "bolt")
 LOCATIONS = ("main", "shelf")
 _TTLS_S = (0.02, 0.1, 0.3, 1.0)
-"""Reservation TTLs. Some are shorter than an election, and all are shorter than most runs."""
+"""Reservation lifetimes in seconds. They are short, so that reservations expire during a run."""
 
 
 class WorkloadCommand(NamedTuple):
@@ -37,16 +37,17 @@ SETUP = (
 FINAL_COMMAND = WorkloadCommand(
     _one("receive", lines={SKUS[0]: 1}) + _one("reserve", lines={SKUS[0]: 1}, ttl=_TTLS_S[1])
 )
-"""The final command, whose reservation is left to expire."""
+"""The last command of a run. It creates a reservation in order to test expiry."""
 
 
 class Workload:
     """Generates commands from `random`, using `history` to find reservations and stocktakes."""
 
     def __init__(self, random: Random, history: History, *, any_command: bool) -> None:
-        """Create a workload. With `any_command`, it draws from all commands of the model.
+        """Create a workload.
 
-        In that case, adding an operation to the model changes the run that a seed produces.
+        If `any_command` is true, the workload uses every command in the reference model. A seed
+        then produces a different run whenever a command is added to the model.
         """
         self._work = (*_WORK, *(Workload._any,) * 5) if any_command else _WORK
         self._random = random
@@ -58,7 +59,7 @@ class Workload:
         return WorkloadCommand(self._random.choice(self._work)(self))
 
     def keyed(self, key: str) -> WorkloadCommand:
-        """Return a command with an idempotency key, which the client resends after a crash."""
+        """Return a random command with this idempotency key."""
         if self._random.random() < 0.5:
             return WorkloadCommand(_one("receive", lines=self._lines()), key)
         return WorkloadCommand(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)

@@ -69,9 +69,7 @@ class Process(ABC):
         self._called_at = FOREVER_US
         """Time at which `_maybe_turn` will next be called. This is never later than `_turn_at`."""
         self._called_then = FOREVER_US
-        """Time of an obsolete `_maybe_turn` call. The call is still queued, but an earlier call has
-        replaced it.
-        """
+        """Time of a leftover `_maybe_turn` call that is still in the event queue."""
 
     def deliver(self, data: bytes, source: Address) -> None:
         if self.alive:
@@ -143,7 +141,9 @@ class World(EventQueue):
         self._blocked: dict[tuple[str, str], int] = {}
         self._clogged: dict[tuple[str, str], int] = {}
         self.lossy: dict[tuple[str, str], float] = {}
-        """Loss rates by (source, target) host, which persist after the network has healed."""
+        """Packet loss rate for each (source, target) pair. Healing the network does not reset
+        it.
+        """
         self._network = Random(f"network {seed} {plan.stream}")
         self._digest = hashlib.blake2b(digest_size=8)
         self.lines: list[str] | None = [] if trace else None
@@ -192,7 +192,7 @@ class World(EventQueue):
     # --- time ---------------------------------------------------------------------------------
 
     def run_until(self, time: int, done: Callable[[], bool]) -> bool:
-        """Run events until `time` or until `done()` is true after a turn, and return `done()`."""
+        """Run events until `time`, or stop early once `done()` is true. Return `done()`."""
         heap, turns, recording = self._heap, self.turns, self.recording
         while heap and heap[0][0] <= time:
             at, _, call, arguments = heappop(heap)
@@ -235,7 +235,9 @@ class World(EventQueue):
         self._blocked.pop((source, target), None)
 
     def clog(self, source: str, target: str, until: int) -> None:
-        """Hold back datagrams from `source` to `target` until the given time, and reorder them."""
+        """Delay all datagrams from `source` to `target` until the given time. They then arrive in
+        random order.
+        """
         self._clogged[source, target] = until
 
     @property

@@ -1,8 +1,8 @@
-"""Selection and labeling of the messages that a diagram shows.
+"""Selects and labels the messages in a diagram.
 
-All election, voting and bootstrap messages are drawn. Unless there is room for every log entry, the
-diagram shows only the first entries that a leader sends to each server, with their acknowledgement.
-A heartbeat is drawn only if it is the last one before a server suspects its leader.
+All election, voting and bootstrap messages are drawn. If space is short, only a leader's first log
+entries to each server are drawn. Heartbeats are left out, except for the last one before a server
+suspects that its leader has failed.
 """
 
 from __future__ import annotations
@@ -21,14 +21,12 @@ from distinv.wire import messages
 from distinv.wire.messages import Append, AppendAck, Heartbeat, HeartbeatAck, Message
 
 ELECTION, VOTE, LOG, HEARTBEAT = KINDS = ("election", "vote", "log", "heartbeat")
-"""Arrow kinds by priority. A datagram with several messages gets the first kind that applies."""
+"""Arrow kinds, highest priority first. If several kinds apply to a datagram, the first is used."""
 
 
 ENTRIES = "entries and their acknowledgements"
 HEARTBEATS = "heartbeats and their replies"
-"""Names for the messages that are most often left out of a diagram. The footnote uses these
-names.
-"""
+"""Terms that the diagram's footnote uses for omitted messages."""
 
 
 @define(eq=False)
@@ -63,9 +61,7 @@ class Choice:
     """The arrows to draw, in sending order."""
     left_out: list[LeftOut] = field(factory=list)
     entries: dict[int, int] = field(factory=dict)
-    """Maps the index of each log entry in the diagram to the time at which the entry was first
-    sent.
-    """
+    """Time at which each log entry in the diagram was first sent, by log index."""
 
 
 Decoded: TypeAlias = list[tuple[Datagram, list[Message]]]
@@ -84,8 +80,7 @@ def decode_all(recording: Recording, decoder: Decoder) -> Decoded:
 def choose(decoded: Decoded, recording: Recording, *, every_entry: bool) -> Choice:
     """Select the messages to draw.
 
-    If `every_entry` is false, only the first log entries that a leader sends to each server are
-    drawn.
+    If `every_entry` is false, most messages that carry log entries are left out.
     """
     return _Chooser(recording, _last_heartbeats(decoded, recording), every_entry).choose(decoded)
 
@@ -101,9 +96,7 @@ class _Chooser:
         tuples.
         """
         self._awaited: dict[tuple[str, Ballot], int] = {}
-        """Maps a (host, ballot) pair to the index of an entry whose acknowledgement must still be
-        drawn.
-        """
+        """The log index of the next acknowledgement to draw, for each (host, ballot) pair."""
         self._choice = Choice()
 
     def choose(self, decoded: Decoded) -> Choice:
@@ -163,10 +156,7 @@ class _Chooser:
 
 
 def _last_heartbeats(decoded: Decoded, recording: Recording) -> set[int]:
-    """Find the last heartbeat that each server received before it suspected its leader of failing.
-
-    Return the `id()` of each of these datagrams.
-    """
+    """Return the `id()` of the last heartbeat datagram before each suspected leader failure."""
     suspicions = {
         (line.who, line.at_us) for line in recording.lines if line.text.startswith("suspecting")
     }

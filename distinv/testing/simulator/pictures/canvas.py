@@ -34,7 +34,7 @@ if TYPE_CHECKING:  # Avoid an import cycle with `diagram`.
 BAR = 6
 """Half the width of a server's timeline."""
 LATE_US = 15_000
-"""Arrows that arrive more than this long after the end of the window are cut short."""
+"""How far an arrow may extend past the end of the time window. Longer arrows are cut off."""
 
 
 ARROWS = {
@@ -82,9 +82,7 @@ class Canvas:
         self._layout = Layout(sorted(names, key=lambda host: (len(names[host]), names[host])))
         self._labels = Labels()
         self._drawn_labels: set[tuple[str, int, bool, str]] = set()
-        """The labels drawn so far. Arrows share one label if they have the same source, time and
-        direction.
-        """
+        """The labels drawn so far, to avoid drawing the same label twice."""
         self._root = ET.Element("svg")
 
     def paint(self, title: str, footnote: str) -> str:
@@ -152,7 +150,7 @@ class Canvas:
         return ET.tostring(root, "unicode") + "\n"
 
     def _description(self) -> str:
-        """Return the marks as text, for readers who cannot see the diagram."""
+        """Return a text description of the diagram, for screen readers."""
         sentences = []
         for at_us, marks in sorted(self._marks.items()):
             for mark in marks:

@@ -1,8 +1,7 @@
 """Decodes recorded datagrams into messages, using the same code as the servers.
 
-A link splits its traffic into segments. This module reassembles the segments in the order in which
-they were first sent. A message belongs to the segment that contains its last byte, and is shown for
-every datagram that carries that segment.
+A long message spans several datagrams. The diagram shows the message on the datagram that carries
+its last byte, and on every retransmission of that datagram.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from distinv.wire.stream import StreamReader
 class _Stream:
     reader: StreamReader
     messages: list[list[Message]] = field(factory=list)
-    """For each segment, the messages whose last byte is in that segment."""
+    """For each segment of the stream, the messages that end in that segment."""
 
 
 class Decoder:
@@ -41,8 +40,8 @@ class Decoder:
         """Create a decoder. `seals` must cover every cluster key that the run used."""
         self._keys = seals
         self._seals = {seal.fingerprint: seal for seal in seals}
-        """Maps each key fingerprint to the `Seal` that decrypts it. Client credentials are added as
-        they appear.
+        """The `Seal` for each key, by fingerprint. Seals for client credentials are added on first
+        use.
         """
         self._message_bytes_max = message_bytes_max
         self._streams: dict[tuple[int, int], _Stream] = {}

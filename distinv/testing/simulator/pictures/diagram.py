@@ -52,9 +52,10 @@ class Picture(NamedTuple):
 def draw(recording: Recording, title: str, window: Window | None, *, failed: bool) -> Picture:
     """Draw the part of the run within `window`.
 
-    Without a window, draw all of a short run or the end of a failed run. For any other run, start
-    just before the first loss of a leader, or at the beginning if there is none. Raise ConfigError
-    if the window starts after the run or contains too many messages.
+    By default, a short run is drawn in full. For a long run, the diagram shows the end if the run
+    failed. Otherwise it shows the first leader failure, or the beginning if no leader failed.
+
+    Raise ConfigError if the window starts after the run has ended or contains too many messages.
     """
     world = recording.world
     decoded = decode_all(recording, Decoder(world.seals, world.config.limits.message_bytes))

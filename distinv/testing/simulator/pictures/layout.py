@@ -35,9 +35,9 @@ def width_of(text: str) -> float:
 
 @frozen
 class Row:
-    """The row of the diagram that shows one point in time.
+    """A diagram row, which represents one point in time.
 
-    Arrows arrive at the top of the row and leave from the bottom.
+    Incoming arrows end at its top edge, and outgoing arrows start at its bottom edge.
     """
 
     top: float

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from distinv.testing.simulator.pictures.recording import Change, Recording, State
 
 _OF_CLIENTS = re.compile("^client-|to client-")
-"""Pattern of faults that affect only clients, which the diagram does not show."""
+"""Matches trace lines about client faults. The diagram leaves these out."""
 
 
 class Mark(NamedTuple):
@@ -25,8 +25,7 @@ class Mark(NamedTuple):
 def marks_of(recording: Recording, entries: Mapping[int, int]) -> list[Mark]:
     """Return all diagram annotations for a run, in time order.
 
-    `entries` maps log indexes to times. A commit is annotated only if its index is in `entries` and
-    the commit happened at or after that time.
+    Commits are shown only for the log entries in `entries`, which maps each index to its send time.
     """
     found = [*_reasons(recording), *_changes(recording), *_commits(recording, entries)]
     return sorted(found, key=lambda mark: mark.at_us)

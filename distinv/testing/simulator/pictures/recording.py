@@ -1,7 +1,6 @@
-"""A recording of a run's datagrams and server states, from which diagrams are drawn.
+"""Records a run's datagrams and server states, so that a diagram can be drawn later.
 
-The world reports to its `Recording`, if it has one. This module never consumes random numbers or
-updates the run's digest, so recording does not change the run.
+Recording does not change the run: it uses no random numbers and does not affect the run's digest.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ class Change(NamedTuple):
 
 
 class Line(NamedTuple):
-    """A trace line from a server, the network or the schedule."""
+    """One line of the run's trace."""
 
     at_us: int
     who: str
@@ -80,7 +79,7 @@ class Recording:
         self._in_flight: dict[tuple[int, str], Datagram] = {}
         """The datagrams in flight, keyed by `id(data)` and target.
 
-        The ids stay unique because the recording holds a reference to the data.
+        Python cannot reuse these ids, because the recording keeps each `data` object alive.
         """
         self._states: dict[str, State] = {}
         self._commit = 0

@@ -39,8 +39,8 @@ def line(parent: ET.Element, start: Point, end: Point, stroke: Stroke) -> None:
 def arrow(parent: ET.Element, start: Point, end: Point, stroke: Stroke) -> None:
     """Draw an arrow.
 
-    The head is a polygon because an SVG marker needs an id, which would collide if a page contained
-    two diagrams.
+    The arrowhead is a polygon, not an SVG marker. Markers need ids, and the ids would clash if a
+    page contained two diagrams.
     """
     along, down = end[0] - start[0], end[1] - start[1]
     length = hypot(along, down) or 1
@@ -83,5 +83,5 @@ def text(
 
 
 def printable(words: str) -> str:
-    """Replace unprintable characters, which an election's name may contain but XML cannot."""
+    """Replace unprintable characters, because XML does not allow all of them."""
     return "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in words)
