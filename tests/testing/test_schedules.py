@@ -153,7 +153,7 @@ def test_schedule_list_prints_names_and_summaries(capsys: pytest.CaptureFixture[
     assert main(["simulate", "--schedule", "list"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines] == list(SCHEDULES)
-    assert "A sole voter loses power before it has synced its change" in lines[0]
+    assert "The only voter adds two more voters, but loses power" in lines[0]
 
 
 def test_selecting_all_schedules_runs_them_in_order(

@@ -42,7 +42,7 @@ def follower_defers_for_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     ("fault", "failure"),
     [
         (deadline_ignores_deferred_entries, "for longer than one heartbeat interval"),
-        (leader_defers, "only a follower with a known leader may do"),
+        (leader_defers, "although it is not following a leader"),
         (follower_defers_for_clients, "delays applying entries although a client is waiting"),
     ],
 )

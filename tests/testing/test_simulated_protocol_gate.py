@@ -70,7 +70,7 @@ def test_checker_fails_on_a_version_mismatch_if_all_servers_are_current(
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
     monkeypatch.setattr(LeadershipView, "explain_protocol", lambda *_: "upgrade them all first")
-    assert "up to date, but the error says: upgrade them all first" in first_failure()
+    assert "up to date, so this error message is wrong: upgrade them all first" in first_failure()
 
 
 def test_checker_fails_on_a_version_mismatch_if_all_versions_are_known(

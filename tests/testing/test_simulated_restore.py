@@ -31,7 +31,7 @@ def test_restore_run_detects_an_acknowledged_command_that_was_lost(shared_log, m
     for module in (machine, model):
         monkeypatch.setattr(module, "unique_session_id", lambda at, _, n: session_id(at, n))
     found = failures(300, servers=1, clients=6, shared_log=shared_log)
-    assert any("was acknowledged, but" in each for each in found)
+    assert any("was acknowledged" in each for each in found)
 
 
 def test_restore_run_detects_a_watch_that_skips_changes(monkeypatch):

@@ -306,7 +306,7 @@ def test_outcome_explains_why_faults_were_not_injected() -> None:
     _, first, second, third = outcome.describe_plan()
     assert "(" not in first
     assert second.endswith("(not injected: no target)")
-    assert third.endswith("(not injected: the fault was due after fault injection had stopped)")
+    assert third.endswith("(not injected: the fault phase had already ended)")
 
 
 def test_campaign_counts_injected_faults(
@@ -472,7 +472,7 @@ def test_interrupted_shrink_prints_the_smallest_run_so_far(
     assert trace.run_seed(seed, injected_bug=CANARY, shrink=True) == 1
     printed = capsys.readouterr()
     assert "run 1: " in printed.err
-    assert "the smallest so far" in printed.err
+    assert "the smallest failure so far" in printed.err
     again = printed.out.splitlines()[-1]
     assert again.startswith(
         f"  reproduce with: distinv simulate --seed {seed} --trace --inject-bug {CANARY}"
