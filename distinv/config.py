@@ -15,6 +15,11 @@ from distinv.errors import ConfigError
 
 MILLISECOND = 1_000
 SECOND = 1_000_000
+NO_KEY_LIMIT = 2**62
+"""Default of `Limits.keys_max`. It differs from `math.inf`, which also applies before protocol
+3.
+"""
+KEYS_MAX_BEFORE_PROTOCOL_3 = 1_000_000
 
 
 @renamed_members(
@@ -224,7 +229,10 @@ class SharedLimits:
     message to a watcher.
     """
     key_chars: int = 128
-    keys_max: int = 1_000_000
+    keys_max: int = NO_KEY_LIMIT
+    """Maximum number of remembered idempotency keys. Further keys are rejected with `TooManyKeys`.
+    In a cluster that is still on protocol 1 or 2, the default is 1,000,000.
+    """
     keys_kept_us: int = 7 * 24 * 3600 * SECOND
     keys_forgotten: int = 1_024
     """Maximum number of expired idempotency keys that are removed per log entry. The default lets
@@ -391,6 +399,14 @@ class Limits(SharedLimits):
     """Number of ledger rows that the store writes at a time while a transaction is still open.
 
     Ledger rows can be written before the commit because they never change.
+    """
+    ledger_block_rows: int = 64
+    """Number of ledger rows that are compressed together. Larger blocks save little more space, and
+    make reading a single row slower.
+    """
+    index_step_rows: int = 512
+    """Number of ledger rows after which part of the key and reference indexes is written. The
+    indexes buffer the entries of up to 256 times this many rows in memory, at 12 bytes each.
     """
     store_flush_entries: int = 1_000
     """Maximum number of entries applied in one transaction. Entries lost in a crash are applied

@@ -214,7 +214,7 @@ class IdempotencyKeyReused(Rejected):
 class TooManyKeys(Rejected):
     """Too many idempotency keys are stored. Retry later, or without a key.
 
-    The limit is `Limits.keys_max`.
+    The limit is `Limits.keys_max`, which is not set by default.
     """
 
     code = "too_many_keys"

@@ -116,7 +116,7 @@ class StoreBackend(Backend):
         check_text("A name", name, LIMITS.name_chars)
         self.machine = StateMachine(path, limits, durable=True)
         self._cluster_settings = ClusterSettings(
-            PROTOCOL_VERSIONS[1], encode_limits(limits or LIMITS)
+            PROTOCOL_VERSIONS[1], encode_limits(limits or LIMITS, PROTOCOL_VERSIONS[1])
         )
         self._name = name
         self._clock = StoreClock(clock)

@@ -28,7 +28,7 @@ from distinv.inventory.database.snapshot import (
     install_snapshot,
     verify_snapshot,
 )
-from distinv.inventory.state.ledger_table import read_last_record
+from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.server.engine import Engine
 from distinv.server.snapshot_fetch import SnapshotSink
 from distinv.sharedlog.events import SnapshotDiffers
@@ -158,7 +158,9 @@ class FileSnapshots:
 
     def continues(self, machine: StateMachine) -> bool:
         with closing(open_reader(str(self._incoming), immutable=True)) as database:
-            return read_last_record(database, machine.seq) == machine.last_record(machine.seq)
+            return LedgerReader(database).last_record(machine.seq) == machine.last_record(
+                machine.seq
+            )
 
     def install(self, head: SnapshotHead) -> StateMachine:
         store = self._data_dir / STORE_FILE

@@ -16,6 +16,7 @@ from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
 from distinv.runtime.backlog import Backlog, read_backlog
 from distinv.runtime.restore import reporting_os_errors, state_of, store_in
@@ -96,7 +97,7 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
     try:
         check_copy(database, str(store))
         state = read_state(database)
-        (rows,) = database.execute("SELECT count(*) FROM ledger").fetchone()
+        rows = sum(1 for _ in LedgerReader(database).rows())
         # Until its first flush, a new server's store is empty and lacks even the default location.
         blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
         for problem in () if blank else untrusted_problems(database, state, LIMITS):

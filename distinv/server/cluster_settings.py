@@ -27,7 +27,7 @@ CLUSTER_SETTINGS_SINCE = 2
 class SettingsProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
-        self._limits = encode_limits(limits)
+        self._limits = limits
         """This server's limits, encoded. They apply to the whole cluster, because `OtherLimits`
         keeps out servers with different limits.
         """
@@ -61,7 +61,7 @@ class SettingsProposer:
         if protocol < KEY_DROPS_SINCE:
             # A key drop must follow the settings entry that allows it. The client will retry.
             commands = [each for each in commands if not isinstance(each, KeyDrop)]
-        wanted = ClusterSettings(protocol, self._limits)
+        wanted = ClusterSettings(protocol, encode_limits(self._limits, protocol))
         if not node.serving or protocol < CLUSTER_SETTINGS_SINCE:
             return commands
         if wanted == present:

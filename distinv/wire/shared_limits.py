@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from attrs import evolve, fields
 
 from distinv._util.field_types import Number
-from distinv.config import Limits, SharedLimits
+from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits, SharedLimits
 
 
 class Limit(NamedTuple):
@@ -29,8 +29,13 @@ _FIELDS = fields(SharedLimits)
 
 
 @cache
-def encode_limits(limits: SharedLimits) -> tuple[Limit, ...]:
-    """Return the limits that differ from the defaults; usually there are none."""
+def encode_limits(limits: SharedLimits, protocol: int = 2) -> tuple[Limit, ...]:
+    """Return the limits that differ from the defaults; usually there are none.
+
+    Beacons use the form of protocol 2, in which a limit of a million keys is also a default.
+    """
+    if protocol < 3 and limits.keys_max == KEYS_MAX_BEFORE_PROTOCOL_3:
+        limits = evolve(limits, keys_max=NO_KEY_LIMIT)
     values = [getattr(limits, field.name) for field in _FIELDS]
     return tuple(
         [
@@ -78,4 +83,5 @@ def _name(number: int) -> str:
 
 def _value(number: int, among: dict[int, int]) -> str:
     default = _FIELDS[number].default if number < len(_FIELDS) else "not set"
-    return str(among.get(number, default))
+    value = among.get(number, default)
+    return "not set" if value == NO_KEY_LIMIT else str(value)

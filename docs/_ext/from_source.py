@@ -79,6 +79,8 @@ def _docstring(following: Sequence[ast.stmt]) -> str:
 
 
 def _shown(name: str, value: Any) -> str:
+    if value == config.NO_KEY_LIMIT:
+        return "no limit"
     if name.endswith("_us"):
         return _in_units(value, _UNITS_US)
     if name.endswith("_bytes"):

@@ -15,7 +15,7 @@ from distinv.wire.shared_limits import encode_limits
 INFOS = tuple([ServerInfo(node, f"s{node}", None, "follower", 9, True) for node in (1, 2, 3)])
 SAID = (
     "s3 is excluded because its limits differ from those of s1: "
-    "keys_max is 1000000 at s1 and 5 at s3"
+    "keys_max is not set at s1 and 5 at s3"
 )
 
 

@@ -127,12 +127,13 @@ def test_verify_passes_after_the_key_retention_period_is_increased(
     tmp_path: Path, older: bool
 ) -> None:
     path = str(tmp_path / "store.db")
-    with CheckedStore(path, limits=Limits(keys_kept_us=DAY_US)) as store:
-        store.put_item("A")
-        store.receive({"A": 1}, idempotency_key="1")
-        store.now.now_us += DAY_US
-        store.receive({"A": 1}, idempotency_key="2")
-        store.receive({"A": 1}, idempotency_key="3")
+    log = Log(StateMachine(path, Limits(keys_kept_us=DAY_US)))  # Protocol 1 uses the key table.
+    with closing(log.machine):
+        log.send(log.open(), 1, calls.put_item("A"))
+        for number in (1, 2, 3):
+            log.now_us += DAY_US * (number == 2)
+            call = calls.receive({"A": 1}, idempotency_key=str(number))
+            log.send(log.open(1 + number), 1, call)
     if older:  # Rewrite the file as a release without `keys_forgotten_to` would have written it.
         with closing(sqlite3.connect(path)) as file, file:
             (body,) = file.execute("SELECT body FROM state").fetchone()

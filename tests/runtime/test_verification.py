@@ -11,8 +11,12 @@ import pytest
 from cluster_kit import MemoryCluster, running
 
 from distinv.api.store import InventoryStore
+from distinv.config import Limits
 from distinv.errors import ConfigError
 from distinv.runtime.verification import verify
+
+LIMITS = Limits(keys_max=100, index_step_rows=1)
+"""With these limits, keys are in the key table, and every command takes an index step."""
 
 
 @pytest.fixture
@@ -20,7 +24,7 @@ def path(tmp_path: Path) -> Path:
     """A closed store that contains every kind of record."""
     path = tmp_path / "stock.sqlite3"
     now = [1_700_000_000_000_000]
-    with InventoryStore(path, clock=lambda: now[0]) as store:
+    with InventoryStore(path, clock=lambda: now[0], limits=LIMITS) as store:
         for sku in "AB":
             store.put_item(sku, name=f"item {sku}")
         store.put_location("back")
@@ -50,7 +54,7 @@ CORRUPTIONS = {
     "missing level": ("DELETE FROM levels WHERE location = 'back'", "level"),
     "missing reservation": ("DELETE FROM reservations WHERE id = 3", "reservation 3"),
     "revived reservation": ("UPDATE reservations SET state = 1 WHERE id = 1", "reservation 1"),
-    "missing key": ("DELETE FROM keys WHERE key = 'move'", "'move'"),
+    "missing key": ("DELETE FROM keys WHERE key = 'move'", "the store has 1 keys"),
     "wrong key hash": ("UPDATE keys SET hash = x'00' WHERE key = 'delivery'", "delivery"),
     "missing receipt row": ("DELETE FROM ledger WHERE seq = 4", "seq"),
     "missing reservation row": (
@@ -62,7 +66,10 @@ CORRUPTIONS = {
     "missing reversal": ("DELETE FROM reversals", "reversal"),
     "wrong threshold": ("UPDATE thresholds SET reorder_point = 11", "reorder point"),
     "missing item": ("DELETE FROM items WHERE sku = 'B'", "item"),
-    "missing reference": ("DELETE FROM ledger_references", "reference index"),
+    "missing reference": ("UPDATE index_steps SET refs = x''", "reference index"),
+    "unindexed key": ("UPDATE index_steps SET keys = x''", "missing from the key index"),
+    "incomplete index step": ("UPDATE index_steps SET keys = x'00'", "incomplete"),
+    "damaged block": ("INSERT INTO ledger_blocks VALUES (0, x'00')", "ledger block"),
     "undecodable row": ("UPDATE ledger SET body = x'c1' WHERE seq = 9", "row at seq 9"),
     "wrong time": ("UPDATE ledger SET time_us = 5 WHERE seq = 9", "older than the preceding"),
 }

@@ -11,7 +11,7 @@ from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
 
 OTHER = {"keys_max": 5}
-COMPLAINT = "keys_max is 5 here and 1000000 there"
+COMPLAINT = "keys_max is 5 here and not set there"
 
 
 def configured(server: Server, **limits: int) -> Server:
@@ -52,7 +52,7 @@ def test_majority_continues_without_server_with_different_limits(
     assert len(odd.logged(COMPLAINT)) == 2, "logged once per peer"
     (line,) = one.logged("its limits differ")
     assert "server s3 at 10.0.0.3:4747" in line
-    assert "keys_max is 1000000 here and 5 there" in line
+    assert "keys_max is not set here and 5 there" in line
 
     configured(odd)
     assert network.run(10_000_000, lambda: follows(odd) and odd.engine.node.applied > 1)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
+
 from attrs import asdict, fields
 
-from distinv.config import Limits, SharedLimits
+from distinv.config import NO_KEY_LIMIT, Limits, SharedLimits
 from distinv.wire.shared_limits import Limit, differences, encode_limits
 
 
@@ -38,7 +40,7 @@ def test_shared_limit_defaults_never_change() -> None:
         "batch_bytes": 1 << 20,
         "effects_bytes": 2 << 20,
         "key_chars": 128,
-        "keys_max": 1_000_000,
+        "keys_max": NO_KEY_LIMIT,  # Before protocol 3, this means 1,000,000.
         "keys_kept_us": 604_800_000_000,
         "keys_forgotten": 1_024,
         "sessions_max": 10_000,
@@ -54,3 +56,14 @@ def test_shared_limit_defaults_never_change() -> None:
     assert [field.name for field in fields(Limits)][: len(fields(SharedLimits))] == [
         field.name for field in fields(SharedLimits)
     ]
+
+
+def test_key_limit_is_encoded_as_earlier_releases_encode_it() -> None:
+    """Otherwise, upgraded servers and the others would exclude each other."""
+    assert encode_limits(Limits(keys_max=1_000_000)) == ()
+    assert encode_limits(Limits(keys_max=math.inf)) == (Limit(13, 2**63 - 1),)
+
+
+def test_explicit_limit_of_a_million_keys_is_logged_under_protocol_3() -> None:
+    assert encode_limits(Limits(keys_max=1_000_000), 3) == (Limit(13, 1_000_000),)
+    assert encode_limits(Limits(), 3) == ()

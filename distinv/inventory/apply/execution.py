@@ -164,7 +164,7 @@ class Execution:
         known = self._keys.get(key, self.time_us)
         if known is None:
             full = self._keys.full
-            return self.reject(Reason.KEYS_FULL, (self._limits.keys_max,)) if full else None
+            return self.reject(Reason.KEYS_FULL, (self._keys.limit,)) if full else None
         if known.hash != payload:
             return self.reject(Reason.KEY_REUSED, (key, known.seq), OriginalSeq(known.seq))
         self._transaction = None

@@ -44,9 +44,11 @@ from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.file import StoreFile
 from distinv.inventory.database.schema import (
+    INDEXES_SINCE,
     MEMORY,
     SCHEMA_OF_PROTOCOL,
     StoreState,
+    add_indexes,
     open_database,
     open_reader,
     read_state,
@@ -89,7 +91,7 @@ from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.keys import KeyTable
-from distinv.inventory.state.ledger_table import HistoryPosition, read_last_record
+from distinv.inventory.state.ledger_table import HistoryPosition
 from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables
@@ -186,6 +188,11 @@ class StateMachine:
     def _load(self) -> None:
         database = self._database
         state = read_state(database)
+        if state.protocol >= INDEXES_SINCE and state.indexed_after is None:
+            if not database.in_transaction:
+                database.execute("BEGIN IMMEDIATE")
+            state = add_indexes(database, state)
+        self._indexed_after = state.indexed_after
         self.cluster_settings = ClusterSettings(state.protocol, state.limits)
         """The cluster's protocol version and shared limits, as recorded in the log."""
         limits = self._configured
@@ -199,8 +206,7 @@ class StateMachine:
         """
         self.position = state.position
         self._voters = (state.voters_index, state.voters_ballot, state.voters)
-        digest_sum = int.from_bytes(state.digest_sum, "big")
-        self._tables = Tables(database, limits, digest_sum, state.seq)
+        self._tables = Tables(database, limits, state)
         self.revoked = dict(state.revoked)
         """Revoked credential names."""
         self.dropped_keys = state.dropped_keys
@@ -340,9 +346,12 @@ class StateMachine:
             return
         earlier, self.cluster_settings = self.cluster_settings.protocol, settings
         self._execution.protocol = settings.protocol
-        if with_shared_limits(self.limits, settings.limits) != self.limits:
+        other_limits = with_shared_limits(self.limits, settings.limits) != self.limits
+        if other_limits or earlier < INDEXES_SINCE <= settings.protocol:
+            if earlier >= INDEXES_SINCE:
+                self._keys.pin_expired(self.time_us)
             self._write()
-            self._load()  # Rebuild every component with the new limits.
+            self._load()  # Rebuild every component with the new limits and tables.
         if earlier < 2 <= settings.protocol:
             self._execution.emit_pending_signals()
         self._sessions.shrink()
@@ -404,7 +413,7 @@ class StateMachine:
         limits = (
             self.cluster_settings.limits
             if self.cluster_settings.protocol > 1
-            else encode_limits(self.limits)
+            else encode_limits(self.limits, numbering.SKIPS_SINCE)
         )
         with self._guard():
             self._changed = True
@@ -652,7 +661,7 @@ class StateMachine:
         """Return the ledger record of the last accepted command with a seq of at most `up_to`."""
         self.flush()
         with self._guard():
-            return read_last_record(self._database, up_to)
+            return self._tables.ledger.reader.last_record(up_to)
 
     def problems(self) -> list[str]:
         """Return a description of each violated invariant. This reads the whole store."""
@@ -777,6 +786,8 @@ class StateMachine:
             tuple(self.revoked.items()),
             self.skips,
             self.dropped_keys,
+            self._indexed_after,
+            keys.expired_us,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

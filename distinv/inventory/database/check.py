@@ -15,6 +15,8 @@ from attrs import astuple
 
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable
+from distinv.errors import StorageError
+from distinv.inventory.database.index_check import index_problems
 from distinv.inventory.database.replay import Replay
 from distinv.inventory.database.schema import StoreState
 from distinv.inventory.protocol.outcomes import (
@@ -26,8 +28,9 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution_of
-from distinv.inventory.state.keys import keys_forgotten_to
-from distinv.inventory.state.ledger_table import former_unit_key, read_record, read_records
+from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.ledger_index import GENERATION_BITS, LedgerIndex
+from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.reading import item_row
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import decode_attributes
@@ -35,6 +38,7 @@ from distinv.model import MAIN
 from distinv.wire.shared_limits import with_shared_limits
 
 Key = tuple[str, str]
+_UNREADABLE = (msgspec.MsgspecError, AttributeError, OverflowError, TypeError, ValueError)
 
 
 def problems(database: sqlite3.Connection, state: StoreState, limits: Limits) -> Iterator[str]:
@@ -50,6 +54,7 @@ def _stock_problems(
     """Check the levels, the history and the locations. `copy_problems` skips these checks."""
     yield from _level_problems(database, limits)
     yield from _history_problems(database, state)
+    yield from index_problems(database, state, limits)
     yield from _location_problems(database)
 
 
@@ -62,7 +67,7 @@ def untrusted_problems(
     for found in (copy_problems(database, state), _stock_problems(database, state, limits)):
         try:
             yield from found
-        except (msgspec.MsgspecError, AttributeError, TypeError, ValueError) as error:
+        except _UNREADABLE as error:
             yield f"the remaining data cannot be read: {error}"
 
 
@@ -78,20 +83,27 @@ def copy_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[s
     (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
     if keys != state.keys:
         yield f"the store has {keys} keys, but its state row says {state.keys}"
-    (last,) = database.execute("SELECT coalesce(max(seq), 0) FROM ledger").fetchone()
-    if last > state.seq:
-        yield f"the ledger contains seq {last}, but the store's last seq is {state.seq}"
+    try:
+        last = next(LedgerReader(database).rows(newest_first=True), (0,))[0]
+        if last > state.seq:
+            yield f"the ledger contains seq {last}, but the store's last seq is {state.seq}"
+        if state.indexed_after is not None:
+            LedgerIndex(database, state.indexed_after)  # Opening the store does the same.
+    except StorageError as error:
+        yield str(error)
 
 
 def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
     """Check column types, which SQLite does not enforce, and that no counter can overflow."""
     forgotten_to = state.keys_forgotten_to or 0
-    numbers = (state.index, state.seq, state.keys, state.voters_index, forgotten_to)
+    indexed_after = state.indexed_after or 0
+    numbers = (state.index, state.seq, state.keys, state.voters_index, forgotten_to, indexed_after)
     if min(numbers) < 0 or max(numbers) > INDEX_MAX or state.voters_index > state.index:
         yield "the log position is out of range"
     if not 0 <= state.time_us <= COUNT_MAX:
         yield "the log time is out of range"
-    for table, invalid in _INVALID_ROWS.items():
+    since_5 = {} if state.indexed_after is None else _INVALID_ROWS_SINCE_5
+    for table, invalid in (_INVALID_ROWS | since_5).items():
         if (
             database.execute(f"SELECT 1 FROM {table} WHERE {invalid} LIMIT 1").fetchone()
             is not None
@@ -148,6 +160,16 @@ _INVALID_ROWS = {
     "reversals": _is_not_count("seq", "by_seq"),
 }
 """For each table, an SQL condition that matches invalid rows."""
+_INVALID_INDEX_ROW = (
+    f"{_is_not('integer', 'hash')} OR {_is_not_count('generation', 'position')}"
+    f" OR position >> {GENERATION_BITS} OR generation > {INDEX_MAX >> GENERATION_BITS}"
+)
+_INVALID_ROWS_SINCE_5 = {
+    "ledger_blocks": f"{_is_not('blob', 'body')} OR {_is_not_count('seq')}",
+    "key_index": _INVALID_INDEX_ROW,
+    "reference_index": _INVALID_INDEX_ROW,
+    "index_steps": f"{_is_not('blob', 'keys', 'refs')} OR {_is_not_count('step', 'seq')}",
+}
 
 
 def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[str]:
@@ -207,8 +229,6 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
         for number in timeless & stored.keys():
             stored[number] = _without_time(stored[number])
         yield from _differences(name, rows, stored)
-    yield from _key_problems(database, replay, state)
-    yield from _reference_problems(database)
     yield from _former_unit_problems(database, replay)
 
 
@@ -231,17 +251,6 @@ def _differences(what: str, expected: Mapping[Any, Any], found: Mapping[Any, Any
             )
 
 
-def _reference_problems(database: sqlite3.Connection) -> Iterator[str]:
-    for record in read_records(database, 1, 2**63 - 1):
-        for reference in {effect.about.reference for effect in record.effects} - {""}:
-            found = database.execute(
-                "SELECT 1 FROM ledger_references WHERE reference = ? AND seq = ?",
-                (reference, record.seq),
-            ).fetchone()
-            if found is None:
-                yield f"seq {record.seq} is missing from the reference index"
-
-
 def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:
     """Check the index that records changes to the unit or scale of items.
 
@@ -258,25 +267,6 @@ def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Itera
     }
     for seq in sorted({seq for _, seq in found ^ expected}):
         yield f"the index of unit changes does not match the ledger at seq {seq}"
-
-
-def _key_problems(database: sqlite3.Connection, replay: Replay, state: StoreState) -> Iterator[str]:
-    rows = database.execute("SELECT key, seq, time_us, hash FROM keys")
-    found = {key: (seq, time_us, digest) for key, seq, time_us, digest in rows}
-    for key, (seq, time_us, digest) in found.items():
-        expected = replay.keys.get(key)
-        if seq < state.keys_recorded_from:
-            if read_record(database, seq) is None:
-                yield f"key {key!r} refers to seq {seq}, which is not in the ledger"
-        elif expected is None or expected[::2] != (seq, digest) or expected[1] not in (0, time_us):
-            yield (
-                f"idempotency key {key!r} is stored with seq {seq}, but the ledger gives seq "
-                f"{expected and expected[0]}"
-            )
-    forgotten_to = keys_forgotten_to(database, state)
-    for key, (seq, _, _) in replay.keys.items():
-        if key not in found and seq > forgotten_to:
-            yield f"key {key!r} of seq {seq} is missing from the key table"
 
 
 def _hold_problems(database: sqlite3.Connection) -> Iterator[str]:

@@ -17,7 +17,6 @@ from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
     SIGNALS,
     Effect,
-    KeyUse,
     Kind,
     Record,
     Reversed,
@@ -32,7 +31,7 @@ from distinv.inventory.protocol.outcomes import (
     State,
     ThresholdRow,
 )
-from distinv.inventory.state.ledger_table import read_records
+from distinv.inventory.state.ledger_blocks import LedgerReader
 
 Key = tuple[str, str]
 
@@ -59,8 +58,6 @@ class Replay:
     counts: dict[int, CountRow] = Factory(dict)
     thresholds: dict[str, int] = Factory(dict)
     """Reorder points by SKU."""
-    keys: dict[str, tuple[int, int, bytes]] = Factory(dict)
-    """The last use of each key, as (seq, time, hash)."""
     reversals: dict[int, int] = Factory(dict)
     former_units: list[tuple[ItemRow, int]] = Factory(list)
     """Records each time an item was deleted or changed its unit or scale, as (old row, seq)."""
@@ -150,8 +147,6 @@ class Replay:
                 self.thresholds.pop(sku, None)
                 if point >= 0:
                     self.thresholds[sku] = point
-            case KeyUse(key=key, hash=digest):
-                self.keys[key] = record.seq, record.time_us, digest
             case Reversed(seq=seq):
                 self.reversals[seq] = record.seq
 
@@ -180,7 +175,7 @@ def _name(key: Key) -> str:
 
 def _records(database: sqlite3.Connection) -> Iterator[tuple[Record, int]]:
     """Yield (record, number) pairs in order. The number is positive only for expiry rows."""
-    commands = ((record, 0) for record in read_records(database, -(2**63), 2**63 - 1))
+    commands = ((record, 0) for record in LedgerReader(database).records())
     rows = database.execute("SELECT seq, number, time_us, body FROM expiries ORDER BY seq, number")
     expiries = (
         (Record(seq, time_us, "", decode_effects(seq, body)), number)

@@ -29,7 +29,7 @@ SCHEMA_VERSION = 5
 - 2: The state row includes the voters.
 - 3: Adds reservations, stocktakes, thresholds and reversals.
 - 4: Same tables, with rejections that earlier releases cannot read (`outcomes.CodedRejection`).
-- 5: Same tables, written under protocol 3.
+- 5: Adds ledger blocks and hash indexes, and is written under protocol 3.
 """
 TABLES_VERSION = 3
 """Schema version of a store that has not applied any `ClusterSettings` entry yet.
@@ -92,6 +92,20 @@ CREATE TABLE thresholds (
 CREATE INDEX low_stock ON thresholds (sku) WHERE signals > 0;
 CREATE TABLE reversals (seq INTEGER PRIMARY KEY, by_seq INTEGER NOT NULL);
 """
+_INDEX_COLUMNS = """(
+    generation INTEGER NOT NULL, hash INTEGER NOT NULL, position INTEGER NOT NULL,
+    PRIMARY KEY (generation, hash, position)
+) WITHOUT ROWID"""
+_TABLES_SINCE_5 = (
+    "CREATE TABLE ledger_blocks (seq INTEGER PRIMARY KEY, body BLOB NOT NULL)",
+    f"CREATE TABLE key_index {_INDEX_COLUMNS}",
+    f"CREATE TABLE reference_index {_INDEX_COLUMNS}",
+    """CREATE TABLE index_steps (
+    step INTEGER PRIMARY KEY, seq INTEGER NOT NULL, keys BLOB NOT NULL, refs BLOB NOT NULL
+)""",
+)
+INDEXES_SINCE = 3
+"""First protocol version with these tables. Earlier releases reject a snapshot that has them."""
 
 _CREATE = (
     f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {TABLES_VERSION};"
@@ -142,6 +156,10 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """The range of numbers skipped by each past restore."""
     dropped_keys: tuple[bytes, ...] = ()
     """The fingerprints of cluster keys that no server may accept."""
+    indexed_after: int | None = None
+    """Seq after which keys and references are in the hash indexes, or None before schema 5."""
+    keys_expired_us: int = -1
+    """Indexed keys up to this time stay expired, even if `Limits.keys_kept_us` is increased."""
 
     @property
     def position(self) -> Position:
@@ -212,6 +230,18 @@ def _upgrade(database: sqlite3.Connection) -> None:
     database.execute("COMMIT")
 
 
+def add_indexes(database: sqlite3.Connection, state: StoreState) -> StoreState:
+    """Add the tables of schema 5 in the open transaction, and return the new state row.
+
+    No data is moved, so this takes constant time. Older keys and references stay in their tables.
+    """
+    for statement in _TABLES_SINCE_5:
+        database.execute(statement)
+    state = msgspec.structs.replace(state, indexed_after=state.seq)
+    database.execute("REPLACE INTO state VALUES (1, ?)", (msgspec.msgpack.encode(state),))
+    return state
+
+
 class _SelfClosingConnection(sqlite3.Connection):
     """An in-memory connection that closes itself when collected, avoiding a ResourceWarning."""
 
@@ -253,6 +283,8 @@ def check_copy(database: sqlite3.Connection, name: str) -> None:
         raise StorageError(f"{name} is damaged: {found}")
     # This runs in a worker thread, so it cannot use the event loop's template.
     with closing(_empty()) as own:
+        if read_state(database).indexed_after is not None:
+            add_indexes(own, EMPTY_STATE)
         if _definitions(own) != _definitions(database):
             raise StorageError(f"{name} does not have the tables of an inventory store")
 

@@ -1,8 +1,12 @@
-"""The table of explicit idempotency keys, with the payload hash and seq of each.
+"""Explicit idempotency keys, which are remembered for `Limits.keys_kept_us` of log time.
 
-Keys are kept for `Limits.keys_kept_us` of log time and are never evicted early. Once the table
-holds `Limits.keys_max` keys, new keys are rejected. Only a bounded number of keys expire per log
-entry, so that the first command after an idle week does not stall.
+The ledger records each key with its command. From protocol 3 on, a key is looked up there through
+`ledger_index`, so the number of keys is limited only by the disk.
+
+The table `keys` holds a second, replicated copy of a key in three cases: before protocol 3, while
+`Limits.keys_max` is set and keys must be counted, and before the log has a time. Its rows are never
+evicted early; when it is full, new keys are rejected. Each log entry expires only a bounded number
+of rows, so that an idle week does not stall the next command.
 """
 
 from __future__ import annotations
@@ -10,10 +14,12 @@ from __future__ import annotations
 import sqlite3
 from typing import NamedTuple
 
-from distinv.config import Limits
+from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
+from distinv.errors import StorageError
 from distinv.inventory.database.schema import StoreState
 from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.key_filter import KeyFilter
+from distinv.inventory.state.ledger_index import key_use
 from distinv.inventory.state.tables import Tables
 
 _NEVER = 1 << 64
@@ -43,19 +49,30 @@ class KeyTable:
         "_database",
         "_due",
         "_filter",
+        "_index",
         "_limits",
         "_read",
+        "_tables",
         "count",
         "digest_change",
         "due_us",
+        "expired_us",
         "forgotten_to",
+        "limit",
         "new",
     )
 
     def __init__(self, tables: Tables, limits: Limits, state: StoreState) -> None:
         self._database = database = tables.database
         self._read = tables.read
+        self._tables = tables
         self._limits = limits
+        self._index = None if tables.ledger.index is None else tables.ledger.index.keys
+        self.expired_us = state.keys_expired_us
+        self.limit = limits.keys_max
+        """The effective maximum of `count`, or `NO_KEY_LIMIT`."""
+        if self._index is None and self.limit == NO_KEY_LIMIT:
+            self.limit = KEYS_MAX_BEFORE_PROTOCOL_3
         self.count = state.keys
         """Number of stored keys, including overdue keys that have not been removed yet."""
         self.digest_change = 0
@@ -71,11 +88,16 @@ class KeyTable:
 
     @property
     def full(self) -> bool:
-        return self.count >= self._limits.keys_max
+        return self.count >= self.limit
 
     def get(self, key: str, now_us: int) -> KeyRow | None:
         """Return the row of a key, or None if it is unknown or has expired by `now_us`."""
         self._due = None
+        if self._index is not None:
+            if not self._database.in_transaction:
+                self._tables.begin_reads()
+            if self._index.may_contain(key) and (row := self._from_ledger(key, now_us)):
+                return row
         row = self.new.get(key)
         if row is None and self.count and not self._filter.excludes(key):
             fields = self._read("SELECT key, seq, time_us, hash FROM keys WHERE key = ?", (key,))
@@ -84,8 +106,31 @@ class KeyTable:
             self._due, row = row, None
         return row
 
+    def _from_ledger(self, key: str, now_us: int) -> KeyRow | None:
+        """Return the last indexed use of a key, unless it has expired."""
+        assert self._index is not None
+        for seq in self._index.newest_first(key):
+            record = self._tables.ledger.record(seq)
+            if record is None:
+                raise StorageError(
+                    f"the store is damaged: a key refers to missing ledger row {seq}"
+                )
+            if record.time_us <= self.expired_us or self._is_due(record.time_us, now_us):
+                break  # The remaining candidates are even older.
+            if (use := key_use(record)) is not None and use.key == key:
+                return KeyRow(key, seq, record.time_us, use.hash)
+        return None
+
+    def pin_expired(self, now_us: int) -> None:
+        """Keep the keys that have expired by now from returning under a longer `keys_kept_us`."""
+        self.expired_us = max(self.expired_us, now_us - self._limits.keys_kept_us)
+
     def put(self, row: KeyRow) -> None:
         """Store a key for which `get` has just returned None."""
+        if self._index is not None:
+            self._index.add(row.key, row.seq)
+            if self.limit >= NO_KEY_LIMIT and row.time_us:
+                return
         if self._due is not None:
             self.write()
             self._forget(self._due)

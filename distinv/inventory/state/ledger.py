@@ -5,31 +5,35 @@ Each page scans a bounded number of rows, so a page can be short and still have 
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterator
 
 from distinv.config import Limits
 from distinv.errors import StorageError
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Record, ledger_rows
 from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow
-from distinv.inventory.state.ledger_table import read_record, read_records
+from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.tables import Tables
 
 _LAST_LINE = 1 << 40
+_BLOCK_LINES = 6
+"""Cost of decompressing a block to read one record, in lines."""
 
 
-def ledger_page(
-    database: sqlite3.Connection, query: LedgerQuery, last_seq: int, limits: Limits
-) -> LedgerPage:
+def ledger_page(tables: Tables, query: LedgerQuery, last_seq: int, limits: Limits) -> LedgerPage:
     """Run a ledger query against the state at `last_seq`."""
-    first, last = _bounds(database, query, last_seq)
+    reader = tables.ledger.reader
+    first, last = _bounds(reader, query, last_seq)
     page = _Page(query, limits)
     begun = None if query.after is None else query.after[0]
     scanned = 0
-    for record in _records(database, query, first, last, limits):
+    records = _records(tables, query, first, last, limits)
+    blocks_read = reader.blocks_read
+    for record in records:
         # The previous page already counted the first record. Counting it again could prevent any
         # progress.
         if record.seq != begun:
-            scanned += _lines_of(record)
+            scanned += _lines_of(record) + (reader.blocks_read - blocks_read) * _BLOCK_LINES
+        blocks_read = reader.blocks_read
         if page.add(record):
             break
         if scanned >= limits.page_scan_rows:
@@ -89,11 +93,11 @@ class _Page:
         return position < after if self._query.newest_first else position > after
 
 
-def _bounds(database: sqlite3.Connection, query: LedgerQuery, last_seq: int) -> tuple[int, int]:
+def _bounds(reader: LedgerReader, query: LedgerQuery, last_seq: int) -> tuple[int, int]:
     """Return the first and last seq that the page may contain."""
     first, last = max(1, query.since_seq or 1), last_seq
     if query.since_us is not None:
-        first = max(first, _seq_at(database, query.since_us, last_seq))
+        first = max(first, _seq_at(reader, query.since_us, last_seq))
     if query.after is not None:
         if query.newest_first:
             last = min(last, query.after[0])
@@ -102,14 +106,12 @@ def _bounds(database: sqlite3.Connection, query: LedgerQuery, last_seq: int) -> 
     return first, last
 
 
-def _seq_at(database: sqlite3.Connection, time_us: int, last_seq: int) -> int:
+def _seq_at(reader: LedgerReader, time_us: int, last_seq: int) -> int:
     """Find the first seq applied at or after `time_us` by bisection; time never decreases."""
     low, high = 1, last_seq + 1
     while low < high:
         middle = (low + high) // 2
-        row = database.execute(
-            "SELECT seq, time_us FROM ledger WHERE seq >= ? ORDER BY seq LIMIT 1", (middle,)
-        ).fetchone()
+        row = next(reader.rows(middle), None)
         if row is None or row[1] >= time_us:
             high = middle
         else:
@@ -118,48 +120,33 @@ def _seq_at(database: sqlite3.Connection, time_us: int, last_seq: int) -> int:
 
 
 def _records(
-    database: sqlite3.Connection, query: LedgerQuery, first: int, last: int, limits: Limits
+    tables: Tables, query: LedgerQuery, first: int, last: int, limits: Limits
 ) -> Iterator[Record]:
+    reader, newest_first = tables.ledger.reader, query.newest_first
     if first > last:
         return iter(())
     if query.reference is not None:
-        return _by_reference(database, query, first, last)
+        candidates = tables.ledger.seqs_of_reference(
+            query.reference, first, last, newest_first=newest_first
+        )
+        return filter(None, map(reader.record, candidates))
     if query.sku is not None:
-        chain = _Chain(database, query.sku, query.location)
-        if query.newest_first:
+        chain = _Chain(tables, query.sku, query.location)
+        if newest_first:
             return chain.walk(first, last)
-        seqs = chain.seqs(first, last, limits.page_scan_rows)
-        if seqs is not None:
-            return _by_seq(database, reversed(seqs))
-    return read_records(database, first, last, newest_first=query.newest_first)
-
-
-def _by_reference(
-    database: sqlite3.Connection, query: LedgerQuery, first: int, last: int
-) -> Iterator[Record]:
-    order = "DESC" if query.newest_first else "ASC"
-    rows = database.execute(
-        f"SELECT seq FROM ledger_references WHERE reference = ? AND seq BETWEEN ? AND ?"
-        f" ORDER BY seq {order}",
-        (query.reference, first, last),
-    )
-    return _by_seq(database, (seq for (seq,) in rows))
-
-
-def _by_seq(database: sqlite3.Connection, seqs: Iterator[int]) -> Iterator[Record]:
-    for seq in seqs:
-        record = read_record(database, seq)
-        if record is not None:
-            yield record
+        records = chain.records(first, last, limits.page_scan_rows)
+        if records is not None:
+            return reversed(records)
+    return reader.records(first, last, newest_first=newest_first)
 
 
 class _Chain:
     """The history of a SKU, newest first, merged from the chains of its levels."""
 
-    def __init__(self, database: sqlite3.Connection, sku: str, location: str | None) -> None:
-        self._database = database
+    def __init__(self, tables: Tables, sku: str, location: str | None) -> None:
+        self._reader = tables.ledger.reader
         self._sku = sku
-        rows = database.execute("SELECT location, chain FROM levels WHERE sku = ?", (sku,))
+        rows = tables.database.execute("SELECT location, chain FROM levels WHERE sku = ?", (sku,))
         self._heads = {name: seq for name, seq in rows if location in (None, name)}
 
     def walk(self, first: int, last: int) -> Iterator[Record]:
@@ -170,7 +157,7 @@ class _Chain:
             seq = max(heads.values())
             if seq < first:
                 return
-            record = read_record(self._database, seq)
+            record = self._reader.record(seq)
             if record is None:
                 raise StorageError(
                     f"the ledger is damaged: a line links to seq {seq}, which is missing"
@@ -179,17 +166,18 @@ class _Chain:
             if seq <= last:
                 yield record
 
-    def seqs(self, first: int, last: int, most: int) -> list[int] | None:
-        """Return the seqs of this SKU's ledger records, from `last` down to `first`.
+    def records(self, first: int, last: int, most: int) -> list[Record] | None:
+        """Return this SKU's ledger records, from `last` down to `first`.
 
         Give up and return None after scanning about `most` lines.
         """
-        found: list[int] = []
+        found: list[Record] = []
+        most += self._reader.blocks_read * _BLOCK_LINES
         for record in self.walk(first, last):
-            if most <= 0:
+            if most <= self._reader.blocks_read * _BLOCK_LINES:
                 return None
             most -= _lines_of(record)
-            found.append(record.seq)
+            found.append(record)
         return found
 
     def _jump(self, last: int) -> None:
@@ -198,7 +186,7 @@ class _Chain:
         This works only if a single level is being read and that record changed the level.
         """
         if len(self._heads) == 1:
-            record = read_record(self._database, last)
+            record = self._reader.record(last)
             (location,) = self._heads
             if record is not None and self._previous(record, location) is not None:
                 self._heads[location] = last

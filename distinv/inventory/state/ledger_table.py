@@ -10,15 +10,19 @@ import sqlite3
 from bisect import bisect_right
 from collections.abc import Iterator
 from heapq import merge
-from itertools import chain
+from itertools import chain, islice
 from operator import itemgetter
 from typing import Any, TypeAlias
 
 import msgspec
 
+from distinv.config import Limits
+from distinv.inventory.database.schema import StoreState
 from distinv.inventory.protocol.history import Record, decode_effects
 from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.cells import contribution
+from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter
+from distinv.inventory.state.ledger_index import LedgerIndex
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as (seq, number).
@@ -31,7 +35,6 @@ Line: TypeAlias = tuple[int, int, int, str, bytes]
 _encode = msgspec.msgpack.Encoder().encode
 _COMMAND = itemgetter(0, 2, 3, 4)
 _EXPIRY = itemgetter(0, 1, 2, 4)
-_SELECT = "SELECT seq, time_us, actor, body FROM ledger"
 
 
 def _position_of(line: Line) -> HistoryPosition:
@@ -53,16 +56,26 @@ class LedgerTable:
         "_database",
         "_expired",
         "_former_units",
+        "_limits",
         "_new_expiries",
         "_references",
         "_reversed",
+        "_writer",
         "_written",
         "digest_change",
+        "index",
         "new",
+        "reader",
     )
 
-    def __init__(self, database: sqlite3.Connection, seq: int) -> None:
+    def __init__(self, database: sqlite3.Connection, limits: Limits, state: StoreState) -> None:
         self._database = database
+        self._limits = limits
+        after, seq = state.indexed_after, state.seq
+        self.index = None if after is None else LedgerIndex(database, after)
+        self.reader = LedgerReader(database)
+        """Reader of the rows that have been written."""
+        self._writer = LedgerWriter(database, 0 if after is None else limits.ledger_block_rows)
         self.digest_change = 0
         """Pending change to the state digest."""
         self.new: list[Line] = []
@@ -89,7 +102,10 @@ class LedgerTable:
         self.new.append((seq, 0, time_us, actor, _encode(effects)))
         for effect in effects:
             if reference := effect[1].reference:
-                self._references.append((reference, seq))
+                if self.index is None:
+                    self._references.append((reference, seq))
+                else:
+                    self.index.references.add(reference, seq)
 
     def add_expiry(self, seq: int, time_us: int, body: bytes) -> None:
         """Append a row of expiries that follow the last command, whose seq is `seq`."""
@@ -147,17 +163,31 @@ class LedgerTable:
         if at >= 0 and _position_of(self.new[at]) == (seq, 0):
             _, _, time_us, actor, body = self.new[at]
             return Record(seq, time_us, actor, decode_effects(seq, body))
-        return read_record(self._database, seq)
+        return self.reader.record(seq)
+
+    def seqs_of_reference(
+        self, reference: str, first: int, last: int, *, newest_first: bool = False
+    ) -> Iterator[int]:
+        """Iterate over the seqs of the written commands that may have this reference."""
+        rows = self._database.execute(
+            "SELECT seq FROM ledger_references WHERE reference = ? AND seq BETWEEN ? AND ?"
+            f" ORDER BY seq {'DESC' if newest_first else 'ASC'}",
+            (reference, first, last),
+        )
+        older = (seq for (seq,) in rows)
+        if self.index is None:
+            return older
+        if newest_first:
+            return chain(self.index.references.newest_first(reference, first, last), older)
+        return chain(older, self.index.references.oldest_first(reference, first, last))
 
     def checksum(self, position: HistoryPosition) -> int:
         """Return the checksum of the last row at or before a position, or 0 if there is none."""
         for lines in (self.new, self._written):
             if at := bisect_right(lines, position, key=_position_of):
                 return row_checksum(lines[at - 1][2], lines[at - 1][4])
-        commands = self._database.execute(
-            "SELECT seq, 0, time_us, body FROM ledger WHERE seq <= ? ORDER BY seq DESC LIMIT 1",
-            position[:1],
-        )
+        rows = islice(self.reader.rows(last=position[0], newest_first=True), 1)
+        commands = [(seq, 0, time_us, body) for seq, time_us, _, body in rows]
         expiries = self._database.execute(
             "SELECT seq, number, time_us, body FROM expiries WHERE (seq, number) <= (?, ?)"
             " ORDER BY seq DESC, number DESC LIMIT 1",
@@ -176,9 +206,9 @@ class LedgerTable:
         return chain(self._from_database(position), self.new)
 
     def _from_database(self, position: HistoryPosition) -> Iterator[Line]:
-        commands = self._database.execute(
-            "SELECT seq, 0, time_us, actor, body FROM ledger WHERE seq > ? ORDER BY seq",
-            position[:1],
+        commands = (
+            (seq, 0, time_us, actor, body)
+            for seq, time_us, actor, body in self.reader.rows(min(position[0] + 1, LAST_SEQ))
         )
         expiries = self._database.execute(
             "SELECT seq, number, time_us, '', body FROM expiries WHERE (seq, number) > (?, ?)"
@@ -200,7 +230,11 @@ class LedgerTable:
             execute("INSERT INTO expiries VALUES (?, ?, ?, ?)", expiries)
             commands = [line for line in self.new if not line[1]]
             self._new_expiries = False
-        execute("INSERT INTO ledger VALUES (?, ?, ?, ?)", map(_COMMAND, commands))
+        self._writer.append(list(map(_COMMAND, commands)))
+        if self.index is not None and commands:
+            seq, _, time_us, _, _ = commands[-1]
+            if self.index.on_rows_written(len(commands), seq, self._limits.index_step_rows):
+                self.index.drop_keys_until(time_us - self._limits.keys_kept_us)
         if self._former_units:
             self._references += chain.from_iterable(self._former_units.values())
             self._former_units = {}
@@ -213,29 +247,3 @@ class LedgerTable:
             self.digest_change += sum(contribution("reversals", *row) for row in rows)
             self._reversed = {}
         self._written, self.new = self.new, []
-
-
-def read_last_record(database: sqlite3.Connection, up_to: int) -> Record | None:
-    (seq,) = database.execute("SELECT max(seq) FROM ledger WHERE seq <= ?", (up_to,)).fetchone()
-    return None if seq is None else read_record(database, seq)
-
-
-def read_record(database: sqlite3.Connection, seq: int) -> Record | None:
-    row = database.execute(f"{_SELECT} WHERE seq = ?", (seq,)).fetchone()
-    return None if row is None else _record(row)
-
-
-def read_records(
-    database: sqlite3.Connection, first: int, last: int, *, newest_first: bool = False
-) -> Iterator[Record]:
-    """Iterate over the records with seqs from `first` to `last`, inclusive."""
-    order = "DESC" if newest_first else "ASC"
-    rows = database.execute(
-        f"{_SELECT} WHERE seq BETWEEN ? AND ? ORDER BY seq {order}", (first, last)
-    )
-    return map(_record, rows)
-
-
-def _record(row: tuple[int, int, str, bytes]) -> Record:
-    seq, time_us, actor, body = row
-    return Record(seq, time_us, actor, decode_effects(seq, body))

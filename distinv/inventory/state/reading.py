@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
 from typing import Any, TypeVar
 
 import msgspec
@@ -221,7 +222,7 @@ class Reader:
             if is_lost(self.skips, read_to):
                 raise InvalidRequest(lost_seq(read_to))
         self._tables.write()
-        return ledger_page(self._tables.database, query, self.seq, self._limits)
+        return ledger_page(self._tables, query, self.seq, self._limits)
 
     def reservations(self, query: ReservationsQuery) -> Reservations:
         """List reservations. A page scans at most `Limits.page_scan_rows` and may be short."""
@@ -266,15 +267,13 @@ class Reader:
 
         Return None if there are too many matches. The caller then scans the table instead.
         """
-        seqs = self._tables.database.execute(
-            "SELECT seq FROM ledger_references WHERE reference = ? LIMIT ?",
-            (reference, self._limits.page_scan_rows + 1),
-        ).fetchall()
+        candidates = self._tables.ledger.seqs_of_reference(reference, 1, self.seq)
+        seqs = list(islice(candidates, self._limits.page_scan_rows + 1))
         if len(seqs) > self._limits.page_scan_rows:
             return None
         return {
             effect.subject.id
-            for (seq,) in seqs
+            for seq in seqs
             if (record := self._tables.ledger.record(seq)) is not None
             for effect in record.effects
             if isinstance(effect.subject, ReservationRow)

@@ -16,6 +16,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from distinv.config import Limits
+from distinv.inventory.database.schema import StoreState
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
 from distinv.inventory.protocol.rejections import Reason, error_of
@@ -104,15 +105,13 @@ class Tables:
         "thresholds",
     )
 
-    def __init__(
-        self, database: sqlite3.Connection, limits: Limits, digest_sum: int, seq: int
-    ) -> None:
+    def __init__(self, database: sqlite3.Connection, limits: Limits, state: StoreState) -> None:
         self.database = database
-        self.ledger = LedgerTable(database, seq)
+        self.ledger = LedgerTable(database, limits, state)
         self.thresholds = Thresholds(database, self.sellable)
         self.reservations = ReservationTable(database)
         self.counts = NumberedTable(database, "counts", CountRow, closed_state=CountState.APPLIED)
-        self.digest_sum = digest_sum
+        self.digest_sum = int.from_bytes(state.digest_sum, "big")
         """Sum of the digest contributions of all rows, modulo `DIGEST_MODULUS`."""
         self._limits = limits
         self._items: dict[str, ItemCell | None] = {}
@@ -305,12 +304,15 @@ class Tables:
 
     def read(self, select: str, key: tuple[str, ...]) -> tuple[Any, ...] | None:
         """Fetch one row. All reads for an entry share one transaction; see `end_reads`."""
-        database = self.database
-        if not database.in_transaction:
-            database.execute("BEGIN")
-            self._reads_since = database.total_changes
-        row: tuple[Any, ...] | None = database.execute(select, key).fetchone()
+        if not self.database.in_transaction:
+            self.begin_reads()
+        row: tuple[Any, ...] | None = self.database.execute(select, key).fetchone()
         return row
+
+    def begin_reads(self) -> None:
+        """Begin the transaction that `end_reads` ends. No transaction may be open."""
+        self.database.execute("BEGIN")
+        self._reads_since = self.database.total_changes
 
     def end_reads(self) -> None:
         """End the current transaction if it was only used for reading.

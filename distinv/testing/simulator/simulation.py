@@ -73,6 +73,8 @@ TIGHT = {
     "link_queue_bytes": 20_000,
     "page_bytes": 5_000,  # As in production, a page must fit into a link's queue.
     "reservations_expired": 1,
+    "ledger_block_rows": 3,
+    "index_step_rows": 1,
 }
 
 FAST_TIMING = {

@@ -1,0 +1,70 @@
+"""Consistency checks of the key table and the indexes against the ledger, in constant memory."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+
+from distinv.config import Limits
+from distinv.inventory.database.schema import StoreState
+from distinv.inventory.protocol.history import KeyUse, Record
+from distinv.inventory.state.keys import keys_forgotten_to
+from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.ledger_index import HashIndex, LedgerIndex, key_use, references_of
+
+
+def index_problems(
+    database: sqlite3.Connection, state: StoreState, limits: Limits
+) -> Iterator[str]:
+    """Yield a description of each key or reference that a lookup would get wrong."""
+    ledger = LedgerReader(database)
+    yield from _key_table_problems(database, ledger, state)
+    indexed_after = state.seq if state.indexed_after is None else state.indexed_after
+    forgotten_to = keys_forgotten_to(database, state)
+    for record in ledger.records(last=indexed_after):
+        yield from _table_problems(database, record, forgotten_to)
+    if state.indexed_after is None:
+        return
+    index = LedgerIndex(database, indexed_after)
+    expired_us = max(state.keys_expired_us, state.time_us - limits.keys_kept_us)
+    for record in ledger.records(indexed_after + 1):
+        use, seq = key_use(record), record.seq
+        if use is not None and record.time_us > expired_us and not _has(index.keys, use.key, seq):
+            yield f"key {use.key!r} of seq {seq} is missing from the key index"
+        if not all(_has(index.references, each, seq) for each in references_of(record)):
+            yield f"seq {seq} is missing from the reference index"
+
+
+def _has(index: HashIndex, text: str, seq: int) -> bool:
+    return seq in index.newest_first(text, seq, seq)
+
+
+def _key_table_problems(
+    database: sqlite3.Connection, ledger: LedgerReader, state: StoreState
+) -> Iterator[str]:
+    """Check that each row of the key table matches its ledger record."""
+    rows = database.execute("SELECT key, seq, time_us, hash FROM keys ORDER BY seq")
+    for key, seq, time_us, digest in rows:
+        record = ledger.record(seq)
+        if record is None:
+            yield f"key {key!r} refers to seq {seq}, which is not in the ledger"
+        elif seq >= state.keys_recorded_from and (
+            key_use(record) != KeyUse(key, digest) or record.time_us not in (0, time_us)
+        ):
+            yield f"key {key!r} does not match the ledger row at seq {seq}"
+
+
+def _table_problems(
+    database: sqlite3.Connection, record: Record, forgotten_to: int
+) -> Iterator[str]:
+    """Check that a record from before schema 5 is in the tables of keys and references."""
+    use, seq = key_use(record), record.seq
+    if use is not None and seq > forgotten_to:
+        # If the key expired and was used again, the table has only the later use.
+        select = "SELECT 1 FROM keys WHERE key = ? AND seq >= ?"
+        if database.execute(select, (use.key, seq)).fetchone() is None:
+            yield f"key {use.key!r} of seq {seq} is missing from the key table"
+    for reference in references_of(record):
+        select = "SELECT 1 FROM ledger_references WHERE reference = ? AND seq = ?"
+        if database.execute(select, (reference, seq)).fetchone() is None:
+            yield f"seq {seq} is missing from the reference index"

@@ -1,0 +1,180 @@
+"""Storage of the ledger's command rows: compressed blocks, followed by a tail of single rows.
+
+The table `ledger_blocks` holds the oldest rows, and the table `ledger` holds the rest. A busy
+server writes most rows directly into blocks. A quiet one collects them in `ledger` until they fill
+a block. The same mechanism gradually converts the rows of an earlier release, which has no blocks.
+
+Block boundaries are not replicated, so they may differ between servers.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import zlib
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from itertools import chain
+from typing import TypeAlias
+
+import msgspec
+
+from distinv.errors import StorageError
+from distinv.inventory.protocol.history import Record, decode_effects
+
+Row: TypeAlias = tuple[int, int, str, bytes]
+"""The seq, time, actor and encoded effects of an accepted command."""
+
+FIRST_SEQ, LAST_SEQ = -(2**63), 2**63 - 1
+"""Bounds that include every row, even those of a damaged store."""
+_BLOCK_BYTES = 24 << 10
+"""Size of the effects that closes a block early, so that reading one row stays cheap."""
+_INFLATED_BYTES_MAX = 1 << 30
+_CONVERT_ROWS = 512
+_CONVERT_BYTES = 256 << 10
+"""Rows and bytes of the tail that one write converts at most, which takes about 4 ms."""
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(list[Row]).decode
+_TAIL = "SELECT seq, time_us, actor, body FROM ledger"
+
+
+class LedgerReader:
+    """Reads command rows from a store of any schema. The store must not change during its use."""
+
+    __slots__ = ("_block", "_database", "_has_blocks", "blocks_read")
+
+    def __init__(self, database: sqlite3.Connection) -> None:
+        self._database = database
+        found = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'ledger_blocks'")
+        self._has_blocks = found.fetchone() is not None
+        self._block: list[Row] = []
+        """The block that `record` read last."""
+        self.blocks_read = 0
+        """Number of blocks that `record` has decompressed."""
+
+    def record(self, seq: int) -> Record | None:
+        """Return the record of the command at `seq`, or None if it is missing or was rejected."""
+        block = self._block
+        if not (block and block[0][0] <= seq <= block[-1][0]):
+            found = self._has_blocks and self._block_with(seq)
+            if not found:
+                row = self._database.execute(f"{_TAIL} WHERE seq = ?", (seq,)).fetchone()
+                return None if row is None else _record(row)
+            block = self._block = _inflate(*found)
+            self.blocks_read += 1
+        row = block[bisect_left(block, (seq,))]
+        return _record(row) if row[0] == seq else None
+
+    def records(
+        self, first: int = FIRST_SEQ, last: int = LAST_SEQ, *, newest_first: bool = False
+    ) -> Iterator[Record]:
+        """Iterate over the records with seqs from `first` to `last`, inclusive."""
+        return map(_record, self.rows(first, last, newest_first=newest_first))
+
+    def last_record(self, up_to: int) -> Record | None:
+        """Return the record of the last accepted command whose seq is at most `up_to`."""
+        return next(self.records(last=up_to, newest_first=True), None)
+
+    def rows(
+        self, first: int = FIRST_SEQ, last: int = LAST_SEQ, *, newest_first: bool = False
+    ) -> Iterator[Row]:
+        """Like `records`, but without decoding the effects."""
+        order = "DESC" if newest_first else "ASC"
+        between = f"WHERE seq BETWEEN ? AND ? ORDER BY seq {order}"
+        tail = self._database.execute(f"{_TAIL} {between}", (first, last))
+        if not self._has_blocks:
+            return tail
+        end = self._block_with(last)
+        blocks = self._database.execute(
+            f"SELECT seq, body FROM ledger_blocks {between}", (first, end[0] if end else last)
+        )
+        rows = (
+            row
+            for block in blocks
+            for row in _inflate(*block)[:: -1 if newest_first else 1]
+            if first <= row[0] <= last
+        )
+        return chain(tail, rows) if newest_first else chain(rows, tail)
+
+    def _block_with(self, seq: int) -> tuple[int, bytes] | None:
+        """Return the first block that ends at or after `seq`."""
+        block: tuple[int, bytes] | None = self._database.execute(
+            "SELECT seq, body FROM ledger_blocks WHERE seq >= ? ORDER BY seq LIMIT 1", (seq,)
+        ).fetchone()
+        return block
+
+
+class LedgerWriter:
+    """Appends command rows in the open transaction."""
+
+    __slots__ = ("_block_rows", "_database", "_tail_bytes", "_tail_rows")
+
+    def __init__(self, database: sqlite3.Connection, block_rows: int) -> None:
+        """`block_rows` is the number of rows per block, or 0 if the schema has no blocks."""
+        self._database = database
+        self._block_rows = block_rows
+        self._tail_rows = block_rows
+        """Number of rows in the tail. A full block stands for an unknown or larger number."""
+        self._tail_bytes = 0
+
+    def append(self, rows: list[Row]) -> None:
+        self._tail_rows += len(rows)
+        self._tail_bytes += sum([len(row[3]) for row in rows])
+        if self._block_rows and self._is_full(self._tail_rows, self._tail_bytes):
+            rows = self._write_blocks(rows)
+        self._database.executemany("INSERT INTO ledger VALUES (?, ?, ?, ?)", rows)
+
+    def _is_full(self, rows: int, size: int) -> bool:
+        return rows >= self._block_rows or size >= _BLOCK_BYTES
+
+    def _write_blocks(self, new: list[Row]) -> list[Row]:
+        """Move rows of the tail and of `new` into blocks, and return the rest of `new`."""
+        tail, complete = self._read_tail(len(new))
+        rows = tail + new if complete else tail
+        blocks, start, size = [], 0, 0
+        for end, row in enumerate(rows, 1):
+            size += len(row[3])
+            if self._is_full(end - start, size):
+                blocks.append((row[0], _deflate(rows[start:end])))
+                start, size = end, 0
+        if blocks:
+            self._database.executemany("INSERT INTO ledger_blocks VALUES (?, ?)", blocks)
+            self._database.execute("DELETE FROM ledger WHERE seq <= ?", (blocks[-1][0],))
+        if complete:
+            self._tail_rows, self._tail_bytes = len(rows) - start, size
+        return new[max(0, start - len(tail)) :]
+
+    def _read_tail(self, new_rows: int) -> tuple[list[Row], bool]:
+        """Return the oldest rows of the tail, and whether these are all of its rows."""
+        # Convert more rows than are being added, so that the conversion always finishes.
+        most = max(_CONVERT_ROWS, self._block_rows) + new_rows
+        rows: list[Row] = []
+        size = 0
+        for row in self._database.execute(f"{_TAIL} ORDER BY seq"):
+            if len(rows) == most or (size > _CONVERT_BYTES and len(rows) > 2 * new_rows):
+                return rows, False
+            rows.append(row)
+            size += len(row[3])
+        return rows, True
+
+
+def _deflate(rows: Sequence[Row]) -> bytes:
+    return zlib.compress(_encode(rows), 1)
+
+
+def _inflate(last_seq: int, body: bytes) -> list[Row]:
+    try:
+        inflater = zlib.decompressobj()
+        rows = _decode(inflater.decompress(body, _INFLATED_BYTES_MAX))
+        if not (inflater.eof and rows and rows[-1][0] == last_seq):
+            raise ValueError("it is incomplete")
+    except (zlib.error, msgspec.MsgspecError, TypeError, ValueError) as error:
+        raise StorageError(
+            f"the ledger block that ends at seq {last_seq} is damaged: {error}"
+        ) from error
+    return rows
+
+
+def _record(row: Row) -> Record:
+    seq, time_us, actor, body = row
+    return Record(seq, time_us, actor, decode_effects(seq, body))

@@ -1,0 +1,216 @@
+"""Tests of the storage of schema 5: ledger blocks, hash indexes, and keys without a limit."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+from attrs import evolve
+from inventory_kit import DAY_US, Log, outcome
+
+from distinv import Limits, calls
+from distinv.api import query_builders
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.schema import read_state
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.queries import HistoryQuery, encode_query
+from distinv.inventory.state import keys, ledger_blocks, ledger_index
+from distinv.wire.batch import ClusterSettings
+from distinv.wire.shared_limits import encode_limits
+
+SMALL = Limits(ledger_block_rows=3, index_step_rows=1, session_kept_us=1_000 * DAY_US)
+"""Limits that make a few hundred commands fill many blocks and write every shard."""
+BUFFERED = evolve(SMALL, ledger_block_rows=10**6, index_step_rows=10**6)
+"""The same shared limits, but neither a block nor a shard is ever written."""
+
+
+class Shop(Log):
+    """A log with one session and two items in stock."""
+
+    def __init__(self, path: Path | str, limits: Limits = SMALL, protocol: int = 3) -> None:
+        super().__init__(StateMachine(str(path), limits))
+        self.limits = limits
+        self.set_voters()
+        self.configure(protocol)
+        self.session, self.number = self.open(), 0
+        self.run(calls.execute([calls.put_item("A"), calls.put_item("B")]))
+        self.run(calls.receive({"A": 10**6, "B": 10**6}))
+
+    def configure(self, protocol: int = 3, **changes: int) -> None:
+        self.limits = evolve(self.limits, **changes)
+        self.append(ClusterSettings(protocol, encode_limits(self.limits, protocol)))
+
+    def run(self, call: calls.Call[Any]) -> Any:
+        self.number += 1
+        return outcome(self.send(self.session, self.number, call, self.number - 1))
+
+    def sell(self, key: str, reference: str | None = None, sku: str = "A") -> Any:
+        return self.run(calls.ship({sku: 1}, idempotency_key=key, reference=reference))
+
+    def crash(self) -> None:
+        """Lose everything since the last flush, and apply it again."""
+        self.machine.abandon()
+        self.machine = StateMachine(self.machine.path, self.limits)
+        self.replay(self.machine)
+
+    def count(self, table: str) -> int:
+        self.machine.flush()
+        return self.machine._database.execute(f"SELECT count(*) FROM {table}").fetchone()[0]
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    shop = Shop(tmp_path / "store")
+    yield shop
+    shop.machine.close()
+
+
+def seqs(machine: StateMachine, **options: Any) -> list[int]:
+    """Return the seqs of all pages of a ledger query."""
+    found, after = [], None
+    while True:
+        query = query_builders.ledger(after=after, limit=7, **options)
+        page = query.value(machine.query(query.encode()))
+        found += [entry.seq for entry in page.items]
+        if (after := page.next) is None:
+            return found
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_results_do_not_depend_on_blocks_steps_collisions_or_crashes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
+) -> None:
+    """A history that starts under protocol 2 is checked against plain dictionaries."""
+    random = Random(seed)
+    monkeypatch.setattr(ledger_index, "GENERATION_BITS", 6)
+    monkeypatch.setattr(ledger_blocks, "_CONVERT_ROWS", 5)
+    if seed % 2:  # Only 16 distinct hashes remain.
+        real = ledger_index._hash
+        monkeypatch.setattr(ledger_index, "_hash", lambda text: bytes([real(text)[0] & 0xF0]) * 4)
+    shop = Shop(tmp_path / "store", protocol=2)
+    live: dict[str, tuple[int, int]] = {}
+    by_reference: dict[str, list[int]] = {f"r{n}": [] for n in range(5)}
+    for step in range(700):
+        if step == 60:
+            shop.configure(3)
+        shop.now_us += random.choice((0, 0, DAY_US // 10))
+        number = random.randrange(300)
+        key, reference = f"key-{number}", f"r{number % 5}"
+        result = shop.sell(key, reference, "AB"[number % 2])
+        if key in live and live[key][1] + 7 * DAY_US > shop.now_us:
+            assert (result.replayed, result.seq) == (True, live[key][0])
+        else:
+            assert (result.replayed, result.seq) == (False, shop.machine.seq)
+            live[key] = result.seq, shop.now_us
+            by_reference[reference].append(result.seq)
+        if random.random() < 0.1:
+            shop.run(calls.ship({"A": 10**7}))  # A rejection leaves a gap in the ledger's seqs.
+        if random.random() < 0.8:
+            shop.machine.flush()
+        if random.random() < 0.02:
+            shop.crash()
+    with closing(shop.machine) as machine, closing(StateMachine(limits=BUFFERED)) as plain:
+        assert shop.count("index_steps") == ledger_index.SHARDS, "every shard was written"
+        assert shop.count("ledger") < 3, "the rows from protocol 2 were converted"
+        for reference, expected in by_reference.items():
+            assert seqs(machine, reference=reference, newest_first=False) == expected
+            assert seqs(machine, reference=reference, newest_first=True) == expected[::-1]
+        shop.replay(plain)
+        for options in ({}, {"sku": "B"}, {"since": 200}):
+            for newest_first in (False, True):
+                query = options | {"newest_first": newest_first}
+                assert seqs(machine, **query) == seqs(plain, **query) != []
+        for seq in range(0, machine.seq + 1, 13):
+            assert machine.ledger_checksum(seq, 0) == plain.ledger_checksum(seq, 0)
+            history = encode_query(HistoryQuery((seq, 0), 50))
+            assert machine.query(history) == plain.query(history)
+        assert machine.state_digest() == plain.state_digest()
+        assert machine.problems() == []
+
+
+def test_default_key_limit_ends_with_protocol_2(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(keys, "KEYS_MAX_BEFORE_PROTOCOL_3", 2)
+    shop = Shop(":memory:", protocol=2)
+    first, _, third = (shop.sell(key) for key in "abc")
+    assert third.code == "too_many_keys"
+    shop.configure(3)
+    assert all(isinstance(shop.sell(key), Accepted) for key in "cdefg")
+    again = shop.sell("a")
+    assert (again.replayed, again.seq) == (True, first.seq)
+
+
+def test_explicit_key_limit_survives_the_upgrade() -> None:
+    shop = Shop(":memory:", evolve(SMALL, keys_max=2), protocol=2)
+    shop.sell("a")
+    shop.configure(3)
+    shop.sell("b")
+    assert shop.sell("c").code == "too_many_keys"
+    assert shop.machine.problems() == []
+
+
+def test_key_with_another_payload_is_rejected_after_its_row_is_in_a_block(shop: Shop) -> None:
+    for key in "abcdefg":
+        shop.sell(key)
+    assert shop.count("ledger_blocks") == 3
+    assert shop.sell("a", sku="B").code == "idempotency_key_reused"
+
+
+def test_longer_retention_does_not_revive_an_expired_key(shop: Shop) -> None:
+    """Servers delete expired index entries at different times, so a revived key would diverge."""
+    shop.sell("expired")
+    shop.now_us += 4 * DAY_US
+    shop.sell("live")
+    shop.now_us += 4 * DAY_US
+    shop.configure(keys_kept_us=30 * DAY_US)
+    shop.machine.flush()
+    shop.crash()
+    shop.now_us += 10 * DAY_US
+    assert not shop.sell("expired").replayed
+    assert shop.sell("live").replayed
+
+
+def test_expired_generations_of_keys_are_deleted(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ledger_index, "GENERATION_BITS", 8)
+    for number in range(2_000):
+        shop.now_us += DAY_US // 50
+        shop.sell(str(number), reference=str(number))
+        shop.machine.flush()
+    assert shop.count("key_index") < 800 < 1_800 < shop.count("reference_index")
+    oldest = 2_000 - 7 * 50
+    assert shop.sell(str(oldest), reference=str(oldest)).replayed
+    assert not shop.sell(str(oldest - 1)).replayed
+    assert shop.machine.problems() == []
+
+
+def test_crash_during_the_upgrade_leaves_the_earlier_schema(tmp_path: Path) -> None:
+    shop = Shop(tmp_path / "store", protocol=2)
+    shop.sell("before")
+    shop.machine.flush()
+    shop.configure(3)
+    shop.sell("after")
+    shop.machine.abandon()
+    with closing(sqlite3.connect(tmp_path / "store")) as file:
+        assert file.execute("PRAGMA user_version").fetchone() == (4,)
+        assert read_state(file).indexed_after is None
+    shop.crash()
+    with closing(shop.machine):
+        assert shop.sell("before").replayed
+        assert shop.sell("after").replayed
+        assert shop.machine.problems() == []
+
+
+def test_snapshot_carries_the_keys_that_are_still_buffered(shop: Shop) -> None:
+    for key in "abcdefg":
+        shop.sell(key)
+    snapshot = shop.machine.snapshot_writer(Path(shop.machine.path + ".snapshot"))()
+    with closing(snapshot), closing(shop.machine):
+        data = snapshot.read(0, snapshot.size_bytes)
+    shop.machine = StateMachine.from_snapshot(data, snapshot.head, SMALL)
+    assert all(shop.sell(key).replayed for key in "abcdefg")
