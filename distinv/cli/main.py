@@ -169,6 +169,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 128 + signal.SIGINT
     except OSError as error:
         return _output_failed(error)
+    except MemoryError:  # Python would exit with status 1, which `verify` uses for a damaged store.
+        say("distinv: out of memory; run the command again with more memory", to=sys.stderr)
+        return UNAVAILABLE
 
 
 def _is_not_wrong_key_notice(record: logging.LogRecord) -> bool:

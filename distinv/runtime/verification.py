@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from contextlib import aclosing
+from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -25,6 +26,9 @@ from distinv.sharedlog import records
 from distinv.sharedlog.api import LogFactory
 from distinv.sharedlog.worker import read_range
 from distinv.storage.tail import read_tail
+
+_PROBLEMS_MAX = 10_000
+"""Number of problems after which verification stops, so that they cannot fill the memory."""
 
 
 @frozen
@@ -100,7 +104,8 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
         rows = sum(1 for _ in LedgerReader(database).rows())
         # Until its first flush, a new server's store is empty and lacks even the default location.
         blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
-        for problem in () if blank else untrusted_problems(database, state, LIMITS):
+        problems = () if blank else untrusted_problems(database, state, LIMITS)
+        for problem in islice(problems, _PROBLEMS_MAX):
             found.append(problem)  # Append one at a time, because a later row may be unreadable.
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         found.append(str(error).rstrip("."))

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import sqlite3
+import tracemalloc
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 from cluster_kit import MemoryCluster, running
 
+from distinv import calls
 from distinv.api.store import InventoryStore
+from distinv.cli.main import main
 from distinv.config import Limits
 from distinv.errors import ConfigError
+from distinv.runtime import verification
 from distinv.runtime.verification import verify
 
 LIMITS = Limits(keys_max=100, index_step_rows=1)
@@ -63,6 +68,7 @@ CORRUPTIONS = {
     ),
     "missing expiry": ("DELETE FROM expiries", "reserved, committed"),
     "missing stocktake": ("DELETE FROM counts WHERE id = 2", "stocktake 2"),
+    "extra reversal": ("INSERT INTO reversals VALUES (4, 5)", "2 reversals"),
     "missing reversal": ("DELETE FROM reversals", "reversal"),
     "wrong threshold": ("UPDATE thresholds SET reorder_point = 11", "reorder point"),
     "missing item": ("DELETE FROM items WHERE sku = 'B'", "item"),
@@ -122,3 +128,30 @@ async def test_verify_works_while_the_server_runs(tmp_path: Path) -> None:
 def test_verify_requires_a_store(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="not a server's data directory"):
         verify(tmp_path)
+
+
+def test_memory_of_verification_does_not_grow_with_the_history(tmp_path: Path) -> None:
+    def peak_after_carts(count: int) -> int:
+        path = tmp_path / f"{count}.sqlite3"
+        with InventoryStore(path) as store:
+            store.put_item("A")
+            store.receive({"A": count})
+            for _ in range(count // 100):
+                carts = store.execute([calls.reserve({"A": 1})] * 100).reservations
+                store.execute([calls.fulfill(cart) for cart in carts])
+        tracemalloc.start()
+        try:
+            assert verify(path).problems == ()
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    assert peak_after_carts(4_000) - peak_after_carts(1_000) < 3_000 * 50
+
+
+def test_running_out_of_memory_is_not_reported_as_damage(
+    path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(verification, "untrusted_problems", Mock(side_effect=MemoryError))
+    assert main(["verify", str(path)]) == 3
+    assert "out of memory" in capsys.readouterr().err

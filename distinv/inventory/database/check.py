@@ -7,17 +7,16 @@ a data directory.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import msgspec
-from attrs import astuple
 
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable
 from distinv.errors import StorageError
 from distinv.inventory.database.index_check import index_problems
-from distinv.inventory.database.replay import Replay
+from distinv.inventory.database.replay import Replay, ReplayedLevel, Reversal, Row
 from distinv.inventory.database.schema import StoreState
 from distinv.inventory.protocol.outcomes import (
     CountRow,
@@ -193,43 +192,55 @@ def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[st
 def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
     """Replay the history, and compare the result with the stored tables."""
     replay = Replay()
-    yield from replay.read(database, state.seq)
+    for found in replay.read(database, state.seq):
+        if isinstance(found, str):
+            yield found
+        else:
+            yield from _row_problems(database, found)
+    for kind, (name, table) in _TABLES.items():
+        (rows,) = database.execute(f"SELECT count(*) FROM {table}").fetchone()
+        if rows != replay.created[kind]:
+            yield f"the store has {rows} {name}s, but the ledger creates {replay.created[kind]}"
+    levels = database.execute(
+        "SELECT sku, location, on_hand, reserved, committed, version, chain FROM levels"
+    )
     yield from _differences(
-        "level",
-        {key: astuple(level) for key, level in replay.levels.items()},
-        {
-            (sku, location): tuple(counts)
-            for sku, location, *counts in database.execute(
-                "SELECT sku, location, on_hand, reserved, committed, version, chain FROM levels"
-            )
-        },
+        "level", replay.levels, ((row[:2], ReplayedLevel(*row[2:])) for row in levels)
     )
     items = database.execute(
         "SELECT sku, name, unit, scale, attributes, discontinued, version FROM items"
     )
-    yield from _differences("item", replay.items, {row[0]: item_row(row) for row in items})
+    yield from _differences("item", replay.items, ((row[0], item_row(row)) for row in items))
     locations = database.execute("SELECT name, sellable, version FROM locations")
     yield from _differences(
         "location",
         {MAIN: LocationRow(MAIN, True, 0)} | replay.locations,
-        {name: LocationRow(name, bool(sellable), at) for name, sellable, at in locations},
+        ((name, LocationRow(name, bool(sellable), at)) for name, sellable, at in locations),
     )
     points = database.execute("SELECT sku, reorder_point FROM thresholds")
-    yield from _differences("reorder point", replay.thresholds, dict(points))
-    reversals = database.execute("SELECT seq, by_seq FROM reversals")
-    yield from _differences("reversal", replay.reversals, dict(reversals))
-    for name, table, kind, rows in (
-        ("reservation", "reservations", ReservationRow, replay.reservations),
-        ("stocktake", "counts", CountRow, replay.counts),
-    ):
-        found = database.execute(f"SELECT id, body FROM {table}")
-        decode = msgspec.msgpack.Decoder(kind).decode
-        stored = {number: decode(body) for number, body in found}
-        timeless = {number for number, row in rows.items() if not row.created_us}
-        for number in timeless & stored.keys():
-            stored[number] = _without_time(stored[number])
-        yield from _differences(name, rows, stored)
+    yield from _differences("reorder point", replay.thresholds, points)
     yield from _former_unit_problems(database, replay)
+
+
+_TABLES: dict[type[Row], tuple[str, str]] = {
+    ReservationRow: ("reservation", "reservations"),
+    CountRow: ("stocktake", "counts"),
+    Reversal: ("reversal", "reversals"),
+}
+"""For each type of row, its name in messages and its table."""
+
+
+def _row_problems(database: sqlite3.Connection, row: Row) -> Iterator[str]:
+    """Compare the last state of a replayed reservation, stocktake or reversal with the store."""
+    name, table = _TABLES[type(row)]
+    if isinstance(row, Reversal):
+        stored = database.execute(f"SELECT seq, by_seq FROM {table} WHERE seq = ?", (row.seq,))
+        yield from _differences(name, {row.seq: row.by_seq}, stored)
+        return
+    bodies = database.execute(f"SELECT body FROM {table} WHERE id = ?", (row.id,))
+    rows = [msgspec.msgpack.decode(body, type=type(row)) for (body,) in bodies]
+    found = [(row.id, each if row.created_us else _without_time(each)) for each in rows]
+    yield from _differences(name, {row.id: row}, found)
 
 
 def _without_time(row: Any) -> Any:
@@ -242,13 +253,16 @@ def _without_time(row: Any) -> Any:
     return msgspec.structs.replace(row, created_us=0)
 
 
-def _differences(what: str, expected: Mapping[Any, Any], found: Mapping[Any, Any]) -> Iterator[str]:
-    for key in sorted(expected.keys() | found.keys()):
-        if expected.get(key) != found.get(key):
-            yield (
-                f"{what} {key}: the store has {found.get(key)}, but replaying the ledger gives "
-                f"{expected.get(key)}"
-            )
+def _differences(
+    what: str, expected: dict[Any, Any], stored: Iterable[tuple[Any, Any]]
+) -> Iterator[str]:
+    """Compare stored (key, value) pairs with `expected`, removing each key that is found."""
+    message = "{} {}: the store has {}, but replaying the ledger gives {}"
+    for key, value in stored:
+        if (replayed := expected.pop(key, None)) != value:
+            yield message.format(what, key, value, replayed)
+    for key, replayed in expected.items():
+        yield message.format(what, key, None, replayed)
 
 
 def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:

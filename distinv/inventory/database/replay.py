@@ -2,13 +2,18 @@
 
 This module shares only the row formats with the state machine, so comparing the two results is an
 independent check.
+
+Memory use depends on the catalog and on the open reservations and stocktakes, but not on the length
+of the history. A row that can no longer change is passed to the caller and then forgotten.
 """
 
 from __future__ import annotations
 
 import sqlite3
+from collections import Counter
 from collections.abc import Iterator
 from heapq import merge
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 from attrs import Factory, define
@@ -25,6 +30,7 @@ from distinv.inventory.protocol.history import (
 from distinv.inventory.protocol.outcomes import (
     CountLineRow,
     CountRow,
+    CountState,
     ItemRow,
     LocationRow,
     ReservationRow,
@@ -47,6 +53,14 @@ class ReplayedLevel:
     chain: int = 0
 
 
+class Reversal(NamedTuple):
+    seq: int
+    by_seq: int
+
+
+Row: TypeAlias = ReservationRow | CountRow | Reversal
+
+
 @define
 class Replay:
     """The state that results from replaying the history."""
@@ -55,15 +69,23 @@ class Replay:
     items: dict[str, ItemRow] = Factory(dict)
     locations: dict[str, LocationRow] = Factory(dict)
     reservations: dict[int, ReservationRow] = Factory(dict)
+    """The open reservations."""
     counts: dict[int, CountRow] = Factory(dict)
+    """The open stocktakes."""
+    created: Counter[type[Row]] = Factory(Counter)
+    """Number of rows of each type that the history has created."""
+    _last_ids: Counter[type[Row]] = Factory(Counter)
     thresholds: dict[str, int] = Factory(dict)
     """Reorder points by SKU."""
-    reversals: dict[int, int] = Factory(dict)
     former_units: list[tuple[ItemRow, int]] = Factory(list)
     """Records each time an item was deleted or changed its unit or scale, as (old row, seq)."""
 
-    def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str]:
-        """Replay a store's whole history, and yield a description of each inconsistency."""
+    def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str | Row]:
+        """Replay a store's whole history.
+
+        Yields a description of each inconsistency, and each reservation, stocktake and reversal in
+        its last state.
+        """
         time_us = 0
         for record, number in _records(database):
             what = f"seq {record.seq}" if not number else f"expiry {number} after seq {record.seq}"
@@ -75,6 +97,22 @@ class Replay:
             for effect in record.effects:
                 for problem in self._add(record, effect):
                     yield f"{what}: {problem}"
+                if effect.subject is not None and (row := self._take_final(record, effect)):
+                    yield row
+        yield from self.reservations.values()
+        yield from self.counts.values()
+
+    def _take_final(self, record: Record, effect: Effect) -> Row | None:
+        """Remove and return the effect's row, if that row can no longer change."""
+        match effect.subject:
+            case ReservationRow() as row if row.state >= State.FULFILLED:
+                return self.reservations.pop(row.id)
+            case CountRow() as row if row.state != CountState.OPEN:
+                return self.counts.pop(row.id)
+            case Reversed(seq=seq):
+                self.created[Reversal] += 1
+                return Reversal(seq, record.seq)
+        return None
 
     def _add(self, record: Record, effect: Effect) -> Iterator[str]:
         yield from self._check_creation(effect)
@@ -107,17 +145,17 @@ class Replay:
         """Check that each reservation and stocktake is created once, before any other use."""
         row = effect.subject
         if isinstance(row, ReservationRow):
-            what, begins, known = "reservation", Kind.RESERVE, row.id in self.reservations
+            what, creates = "reservation", effect.kind == Kind.RESERVE
         elif isinstance(row, CountRow):
-            what, begins, known = "stocktake", Kind.OPEN_COUNT, row.id in self.counts
+            what, creates = "stocktake", effect.kind == Kind.OPEN_COUNT
         else:
             return
-        if known == (effect.kind == begins):
-            yield (
-                f"{what} {row.id} was created twice"
-                if known
-                else f"{what} {row.id} was never created"
-            )
+        known = row.id <= self._last_ids[type(row)]  # Ids are assigned in increasing order.
+        if known == creates:
+            yield f"{what} {row.id} was {'created twice' if known else 'never created'}"
+        elif creates:
+            self._last_ids[type(row)] = row.id
+            self.created[type(row)] += 1
 
     def _apply_subjects(self, record: Record, effect: Effect) -> None:
         """Apply the parts of an effect that are not stock changes."""
@@ -147,8 +185,6 @@ class Replay:
                 self.thresholds.pop(sku, None)
                 if point >= 0:
                     self.thresholds[sku] = point
-            case Reversed(seq=seq):
-                self.reversals[seq] = record.seq
 
     def _add_reserved(self, row: ReservationRow | None, times: int) -> None:
         if row is None or row.state >= State.FULFILLED:
