@@ -34,9 +34,10 @@ The `driver` module also reads the wall clock, to timestamp log entries.
 def jumping_clock(backend: Literal["trio", "asyncio"] = "trio") -> tuple[str, dict[str, Any]]:
     """Return an anyio backend whose clock jumps to the next deadline when all tasks are blocked.
 
-    Return the result from an `anyio_backend` fixture, and call this function again for each test. A
-    ten-minute wait for a server that is down then takes no real time. Computation still takes real
-    time, but does not advance the clock.
+    With this backend, a ten-minute wait for a server that is down takes no real time. Computation
+    still takes real time, but does not advance the clock.
+
+    Call this function in your `anyio_backend` fixture. Each test needs a new backend.
 
     Args:
         backend: The event loop to use. "trio" requires the trio package.

@@ -30,7 +30,8 @@ DEADLINES_PER_HEARTBEAT = 10
 ROUND_SENDS_MAX = 200
 """Maximum number of messages in an election among seven servers.
 
-One request and two replies per pair of servers make 63 messages, so the limit is generous.
+The limit is generous: if each of the 21 pairs of servers exchanges one request and two replies, the
+total is only 63.
 """
 STATE_GROWTH_BYTES_MAX = 20_000
 SEEDS = 10
@@ -115,8 +116,8 @@ class ElectionSuite(Suite):
     def test_somebody_alive_is_nominated(self, count: int, loss: float) -> None:
         """A live server is nominated despite message loss and crashed servers.
 
-        The leader and a minority of the other servers are down. It must be enough for a single
-        server to notice that the leader has failed.
+        The leader and a minority of the other servers are down. The election must succeed even if
+        only one server notices that the leader has failed.
         """
         for seed in range(6):
             net = self._leaderless(count, seed=seed, loss=loss)

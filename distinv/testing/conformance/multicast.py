@@ -83,10 +83,10 @@ class MulticastSuite(Suite):
             net.check()
 
     def test_after_a_lost_link_nothing_old_is_delivered(self) -> None:
-        """After a link reset, older messages are not delivered twice or out of order.
+        """A link reset does not cause duplicate or out-of-order delivery.
 
-        A reset drops the messages in flight to a peer, and the plugin is notified. There may be a
-        gap at that point, but later messages must again be consecutive.
+        A reset drops the messages in flight to a peer, and the plugin is notified. The peer may
+        miss the dropped messages, but must receive later messages without gaps.
         """
         for seed in range(12):
             net = MulticastHarness(

@@ -216,7 +216,11 @@ class MulticastHarness(Harness[Multicast, MulticastAction]):
 
 
 def _are_prefixes(delivered: Sequence[bytes], parts: Sequence[Sequence[bytes]]) -> bool:
-    """Return whether `delivered` consists of a prefix of each list in `parts`, in order."""
+    """Return whether `delivered` can be built by cutting each list in `parts` short and joining
+    them.
+
+    A list may keep all, some or none of its leading elements.
+    """
     reached = {0}
     for part in parts:
         follow = set(reached)

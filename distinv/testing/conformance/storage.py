@@ -494,7 +494,8 @@ class StorageSuite(Suite):
     ) -> None:
         """Acknowledged commits survive when the writing process is killed.
 
-        The commit in progress, a promise and two entries, must be either complete or absent.
+        Each commit holds a promise and two entries. An interrupted commit must be recovered
+        completely or not at all.
         """
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY])

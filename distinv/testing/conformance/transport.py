@@ -81,7 +81,10 @@ class TransportSuite(LoopSuite):
             assert "\n" not in str(raised.value), "the error message must be a single line"
 
     async def test_the_default_port_gives_way(self) -> None:
-        """A server picks a free port if the default is in use, and a client always picks one."""
+        """If the default port is in use, a server falls back to a free port.
+
+        A client always uses a free port.
+        """
         async with self._open(1) as (first,):
             network = Network(port=first.address[1])
             for server in (True, False):
@@ -340,7 +343,9 @@ class TransportSuite(LoopSuite):
 
 
 def _find_sender(data: bytes, batch: Iterable[Datagram]) -> Address | None:
-    """Return the sender of `data` if the batch contains it, otherwise None."""
+    """Return the source address of the datagram that equals `data`, or None if there is no
+    match.
+    """
     for received, source in batch:
         if received == data:
             return source

@@ -58,8 +58,8 @@ def run(atheris: Any, name: str, datagrams: int, seed: int, directory: Path) -> 
     def mutate(data: bytes, size_max: int, number: int) -> bytes:
         """Mutate the input, half of the time as raw bytes and otherwise as MessagePack.
 
-        Some targets use the first one or two bytes to select an option, so a MessagePack mutation
-        may skip those bytes.
+        In some targets, the MessagePack data follows one or two option bytes. A MessagePack
+        mutation therefore starts at offset 0, 1 or 2.
         """
         if number % 2:
             return bytes(atheris.Mutate(data, size_max))

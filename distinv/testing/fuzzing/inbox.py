@@ -253,10 +253,12 @@ class Insider(ServerFuzz):
     One peer is an unknown server, and the other impersonates a voter. All other servers behave
     correctly.
 
-    A server may stop permanently for only two reasons. It may see conflicting histories
-    (`InvariantBroken`), which the false voter can fabricate. Or it may see entries from a later
-    release (`UpgradeNeeded`), which it must not skip. In both cases the fuzzer sets up a new
-    cluster.
+    Only two errors are allowed to stop a server permanently:
+
+    - `InvariantBroken`, because the impersonator can fabricate conflicting histories.
+    - `UpgradeNeeded`, because a server must not skip entries from a later release.
+
+    After either error, the fuzzer sets up a new cluster.
     """
 
     def __init__(self, seed: int) -> None:

@@ -175,7 +175,10 @@ class Links(Fuzz):
         return "delivered" if incoming else "taken"
 
     def _headed(self, choices: bytes, body: bytes) -> bytes:
-        """Build a datagram with arbitrary ids, boots and counters, including the victim's own."""
+        """Build a datagram whose header has arbitrary server ids, boot ids and counters.
+
+        The ids may be those of the victim.
+        """
         sender = choices[0] % 12 + 1
         boots = (self._hostile._boot, victim_boot := self._victim._boot, choices[1] + 1, 2**64 - 1)
         header = encode_header(

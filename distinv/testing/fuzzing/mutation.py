@@ -146,9 +146,9 @@ class Mutator:
             return self.mutate_bytes(data)
 
     def _change(self, tree: list[Any], copies_max: int) -> int:
-        """Replace, drop, repeat or swap one random node of the tree.
+        """Replace, drop, repeat or swap one random node of a decoded MessagePack tree.
 
-        Return how many copies of the node were made, or 1 if the node was not repeated.
+        Return the repeat count, which is 1 for every mutation other than a repetition.
         """
         parent, at, copies = tree, self.below(len(tree)), 1
         while isinstance(parent[at], list) and parent[at] and self._random.random() < 0.8:

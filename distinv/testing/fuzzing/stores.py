@@ -1,11 +1,11 @@
 """Fuzz targets for the commands, queries and log entries that reach the store.
 
-Applying a command must never raise an exception. The command is already in the log, so the
-exception would stop every server, and would do so again after each restart.
+Applying a command must never raise an exception. The command is already in the log, so every server
+would crash on it, and crash again after each restart.
 
-Commands from a later release are the only special case. A server deliberately stops at such a
-command, because skipping it would make the server diverge from newer servers. A leader that runs
-this release never appends such a command.
+There is one special case. A server deliberately stops at a command from a later release, because
+skipping the command would make its state differ from that of newer servers. Only a leader that runs
+a later release can append such a command.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class Store:
 
 
 class _Commands(Decoding):
-    """Decodes commands and applies them to a store, including the invalid ones."""
+    """Decodes commands, and applies both valid and invalid commands to a store."""
 
     def __init__(self, seed: int) -> None:
         self.store = Store(seed)

@@ -125,8 +125,9 @@ class ReferenceModel:
         return result
 
     def skip(self, **last_ids: int) -> None:
-        """Skip ahead in the numbering. The arguments give the last used seq, reservation id or
-        stocktake id.
+        """Advance the counters for seqs, reservation ids or stocktake ids.
+
+        Each argument is the last value that counts as used.
         """
         self.state.last_ids |= last_ids
 
@@ -153,11 +154,10 @@ class ReferenceModel:
     def example(
         self, name: str, draw: Draw, wanted: Callable[[Operation], bool] = lambda operation: True
     ) -> list[Operation]:
-        """Generate and execute a valid command of type `name`, after any commands that it depends
-        on.
+        """Generate and execute a valid command of type `name` that satisfies `wanted`.
 
-        Return all the commands that were executed. Raise AssertionError if no command can be found
-        that the model accepts and that satisfies `wanted`.
+        Prerequisite commands are executed first. Return all executed commands, or raise
+        AssertionError if no suitable command is found.
         """
         steps: list[Operation] = []
         # If the prerequisite does not help, an item or location is missing or closed.

@@ -33,8 +33,8 @@ Unit: TypeAlias = tuple[str, int]
 Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
 
 _UNITS_SINCE = 3
-"""From this protocol version on, changing an item's unit also affects reorder points, stocktakes
-and reversals.
+"""First protocol version in which reorder points, stocktakes and reversals take changes of an
+item's unit into account.
 """
 
 
@@ -86,7 +86,10 @@ class State:
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
     last_ids: dict[str, int] = Factory(dict)
-    """The last id issued for each table. The key "seq", if present, holds the last seq to skip."""
+    """The last id issued for each table.
+
+    The optional key "seq" is set by `skip`. The next command gets a higher seq than its value.
+    """
     counted_in: dict[tuple[int, str], tuple[str | None, int]] = Factory(dict)
     """The unit name and scale of each stocktake line. The name is None under older protocol
     versions.
@@ -100,8 +103,10 @@ class State:
     reversed: dict[int, int] = Factory(dict)
     """Maps the seq of a reversed command to the seq of its reversal."""
     history: dict[int, Effects] = Factory(dict)
-    """The effects of each accepted command, by seq. All copies of the state share this dictionary,
-    because operations never modify it.
+    """The effects of each accepted command, by seq.
+
+    `copy` does not copy this dictionary. Sharing it is safe, because the model adds a command's
+    effects only after the command has succeeded.
     """
     effects: Effects = Factory(Effects)
 
@@ -323,9 +328,9 @@ QUERIES: dict[str, Definition] = {}
 def command(
     draw: Drawer, *, reason: str = "", after: str = "receive"
 ) -> Callable[[Function], Function]:
-    """Return a decorator that registers a command.
+    """Return a decorator that registers a function as the model of a command.
 
-    If the client method returns only a receipt, the decorated function must return None.
+    The function returns the command's result, or None if the result is just a receipt.
     """
 
     def declare(run: Function) -> Function:

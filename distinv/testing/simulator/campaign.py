@@ -31,9 +31,10 @@ CHUNK = 20
 FRESH = 100
 """Number of seeds to run by default."""
 PER_SECOND = 1_000
-"""The first default seed is the Unix time multiplied by this number.
+"""Number of seeds reserved for each second of Unix time.
 
-Campaigns that start in different seconds therefore use different seeds.
+By default, a campaign's seeds begin at its start time multiplied by this number, so campaigns that
+start in different seconds use different seeds.
 """
 
 

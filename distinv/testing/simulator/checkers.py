@@ -44,7 +44,11 @@ class CommandCall:
     agreed: int
     """The protocol version that the cluster had agreed on when the call began."""
     acquainted: object
-    """The result of calling `History.acquainted` at the start of this call."""
+    """The server processes that were running when the call began, as identified by
+    `History.acquainted`.
+
+    None if some server had not yet heard from every cluster member.
+    """
 
 
 class History:
@@ -57,7 +61,10 @@ class History:
     def __init__(self, limits: Limits, *, shared_log: bool = False) -> None:
         self._shared_log = shared_log
         self.has_forked = False
-        """Whether the shared log has lost records, so that servers may diverge until they stop."""
+        """Whether the shared log has lost records.
+
+        After such a loss, the servers' states are allowed to diverge until the servers stop.
+        """
         self.model = LogModel(limits)
         self._entries: list[Entry] = []
         self.hashes: list[bytes] = [b""]
@@ -240,8 +247,8 @@ class History:
     def on_version_mismatch(self, call: CommandCall, message: str) -> None:
         """Check that a `VersionMismatch` error is justified.
 
-        All simulated servers run this release, so the only valid cause is a server whose version is
-        still unknown.
+        All simulated servers run this release, so their versions never really differ. The error is
+        justified only while some server has not yet learned another server's version.
         """
         if call.protocol > PROTOCOL_VERSIONS[1]:
             return

@@ -69,10 +69,9 @@ class FaultBudget:
     def may_remove(self, server: SimServer) -> bool:
         """Return whether it is safe to remove this server from the voters.
 
-        Removal is unsafe in two cases:
-
-        - A server with a corrupted disk could end up as the only voter.
-        - The leader could promote a replacement without knowing that the replacement lost its disk.
+        Removal is unsafe if it could leave a server with a corrupted disk as the only voter. It is
+        also unsafe while the leader is unaware that some server has lost its disk, because the
+        leader could promote that server to fill the vacancy.
         """
         if self._considered_reachable(self._lost):
             return False
@@ -95,7 +94,8 @@ class FaultBudget:
         """Return whether a majority of the voters would still be healthy after the voter set
         shrinks.
 
-        Assume the worst case: as many voters as possible are removed, and healthy ones go first.
+        Assume the worst case, in which the set shrinks as far as it can and loses its healthy
+        voters first.
         """
         eligible = {
             node for node in lost if node not in self._lost or self._considered_reachable([node])
@@ -117,7 +117,8 @@ class FaultBudget:
         """Return whether wiping this server's disk could create a second cluster.
 
         Servers with empty disks create a new cluster once they have discovered enough server ids. A
-        wiped server can be counted twice, because its peers still remember its old id.
+        wiped server gets a new id while its peers still remember the old id, so it can count twice
+        toward that threshold.
         """
         uninitialized = [
             each for each in self._servers if each is server or not each.disk.last_index
@@ -156,12 +157,13 @@ class FaultBudget:
     def choose_quorum(self) -> list[SimServer]:
         """Choose the servers that recover when fault injection ends.
 
-        Choose the smallest possible quorum, unless the faulty servers could then become a majority
-        of the voters. In that case, choose every server with an intact disk.
+        Normally only the smallest possible quorum recovers, and the other servers stay faulty. If
+        there is a risk that faulty servers become a majority of the voters, every server with an
+        intact disk recovers instead.
 
-        Faulty servers can become a majority in two ways. They may look healthy for long enough to
-        be promoted, or pending removals may shrink the voter set. A voter that lost its disk counts
-        as faulty until it is replaced.
+        The risk arises if faulty servers look healthy for long enough to be promoted, or if pending
+        removals shrink the voter set. A voter that lost its disk counts as faulty until it is
+        replaced.
         """
         intact = [server for server in self._servers if not server.disk.rotten]
         sets = self.sets()

@@ -37,18 +37,20 @@ MS = 1_000
 SERVER_EVENTS = 250
 """Events (datagrams and turns) per second that an idle server generates."""
 CALL_EVENTS, CALL_SERVER_EVENTS = 6, 4
-"""Estimated number of events per client call: a fixed part, and a part for each server.
+"""Constants for estimating the number of events that one client call causes.
 
-Half of the fixed part comes from the watch. The numbers were measured without faults, with 1 to 7
-servers and 8 to 200 calls per second. The estimate is usually accurate to within a third.
+The estimate is `CALL_EVENTS + CALL_SERVER_EVENTS * servers`, and is usually accurate to within a
+third. The watch accounts for half of `CALL_EVENTS`. The constants were measured without faults,
+with 1 to 7 servers and 8 to 200 calls per second.
 """
 
 
 def draw_pace(random: Random, servers: int) -> tuple[int, int, int]:
     """Return the fault phase's length (us), the mean call interval (us) and the event budget.
 
-    Most runs are long enough for several elections, which take 300 to 600 ms each. Events that the
-    servers do not need are spent on client calls.
+    Most runs are long enough for several elections, which take 300 to 600 ms each. The servers'
+    background activity uses part of the event budget. The call interval is chosen so that client
+    calls use the rest.
     """
     events = random.randrange(2_000, 5_000)
     low_us, high_us = random.choice(_LENGTHS_US)
@@ -118,8 +120,8 @@ def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ..
 LATER_SEEDS = 10_000_000
 """First seed that uses the newer faults (`draw_later`) and all command types.
 
-Campaigns use higher seeds by default. Tests and the manual use lower seeds, whose runs stay the
-same when a fault or an operation is added.
+Adding a fault or an operation does not change the runs of lower seeds, so tests and the manual use
+those seeds. Campaigns use higher seeds by default.
 """
 
 
@@ -148,10 +150,14 @@ def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, .
 
 
 _Kind = tuple[float, int, int, Callable[[int], Fault]]
-"""Describes how to generate one kind of fault.
+"""Parameters for generating one kind of fault.
 
-The fields are the probability that a run uses this kind, the lower and upper bounds of the mean
-time between faults, and a function that creates a fault for a given time.
+The fields are, in order:
+
+- the probability that a run uses this kind
+- the lower bound of the mean time between faults
+- the upper bound of the mean time between faults
+- a function that creates a fault for a given time
 """
 
 

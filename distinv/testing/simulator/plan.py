@@ -114,10 +114,9 @@ class Plan:
     quorum: tuple[int, ...]
     """The order in which servers are picked for the quorum that recovers after the fault phase."""
     leftovers: tuple[str, ...]
-    """For each server, the permanent fault that it gets if it does not recover after the fault
-    phase.
+    """A permanent fault from `LEFTOVERS` for each server.
 
-    The values come from `LEFTOVERS`.
+    The fault applies only to servers that do not recover after the fault phase.
     """
     faults: tuple[Fault, ...]
     stream: int = 0
@@ -161,9 +160,8 @@ class Plan:
     def expect(self, number: int) -> int:
         """Return how many servers this server must discover before it creates a cluster.
 
-        For an initial server, this is the number of initial servers, so only one cluster can form.
-        For a late server, the number is too high to reach, which forces it to join the existing
-        cluster.
+        An initial server waits for all initial servers, so only one cluster can form. A late server
+        is given a threshold that it cannot reach, so it can only join the existing cluster.
         """
         alone = self.born or not self.late or number in self.late
         return self.servers if alone else self.servers - len(self.late)

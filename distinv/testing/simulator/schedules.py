@@ -40,9 +40,9 @@ def _schedule(
 def unsynced_change(stage: Scenario) -> Script:
     """The only voter adds two more voters, but loses power before it has saved that change.
 
-    The two new servers have saved the change, so they believe that they form a majority of three
-    voters. The original voter restarts, believes that it is still the only voter, and commits
-    entries on its own.
+    The two new servers have saved the change, so they believe that they are a majority of three
+    voters. The original voter restarts without the change, so it believes that it can commit
+    entries on its own. The two sides must not commit conflicting entries.
     """
     alone, *newcomers = stage.servers
     yield stage.until("the sole voter leads", lambda: alone.leads)
@@ -182,8 +182,8 @@ def leavers_switched_off(stage: Scenario) -> Script:
 def removed_while_one_is_down(stage: Scenario) -> Script:
     """One of five servers is down, a second is removed, and a third crashes.
 
-    The removal leaves three voters. All three must be running servers, or the cluster could lose
-    its quorum in the crash.
+    The removal shrinks the voter set to three. The server that is down must not remain a voter, or
+    the crash could leave only one of the three voters running.
     """
     yield stage.wait_for_leader()
     leader = stage.leader
@@ -220,10 +220,12 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
 def promoted_unaware(stage: Scenario) -> Script:
     """The leader crashes before a promoted server has learned of its promotion.
 
-    The cluster grows from three voters to five, but one old voter and one new voter miss the
-    change. Then the leader and the other new voter crash. The election now needs all three
-    survivors. The surviving new voter must therefore vote, although it believes that it is still a
-    learner.
+    The cluster grows from three voters to five. One old voter and one of the two promoted servers
+    miss the change. Then the leader crashes, along with the promoted server that knows of the
+    change.
+
+    Three servers survive, and a new leader needs all three votes. The surviving promoted server
+    must therefore vote, although it believes that it is still a learner.
     """
     newcomers = stage.servers[3:]
     yield stage.wait_for_leader()
@@ -423,9 +425,10 @@ def clock_ten_years_ahead(stage: Scenario) -> Script:
 def clocks_a_day_ahead(stage: Scenario) -> Script:
     """All clocks start a day ahead, are corrected, and later jump ahead again briefly.
 
-    After the correction, the log's timestamps are a day ahead of the clocks. The timestamps must
-    keep advancing anyway, or no reservation would expire for a day. The servers must ignore the
-    brief second jump.
+    1. The wrong clocks put the log's timestamps a day ahead.
+    2. The clocks are corrected. The timestamps must keep advancing, or no reservation would expire
+       for a day.
+    3. The clocks briefly jump ahead again. The servers must ignore this jump.
     """
     for server in stage.servers:
         server.skew_us += DAY_US
@@ -533,8 +536,14 @@ def leader_hidden_from_clients(stage: Scenario) -> Script:
     """The clients cannot reach the leader, so followers forward their commands.
 
     The forwarded commands are delayed. One client times out, restarts, and retries with the same
-    idempotency key. Then the follower crashes, or the leader crashes, transfers leadership or
-    becomes reachable again. A delayed command may arrive long after its retry has completed.
+    idempotency key. Then one of the following happens:
+
+    - The forwarding follower crashes.
+    - The leader crashes.
+    - The leader transfers its leadership.
+    - The leader becomes reachable again.
+
+    The original command may reach the leader long after the retry has completed.
     """
     yield stage.wait_for_leader()
     # Clients without a session will have to open one through a follower.

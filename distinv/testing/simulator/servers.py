@@ -235,7 +235,11 @@ class SimServer(Process):
         return None
 
     def crash(self, kept: int | None = None) -> None:
-        """Cut the power, losing all unsynced writes but the first `kept` (random by default)."""
+        """Simulate a power failure.
+
+        The first `kept` unsynced writes survive, and the rest are lost. By default, `kept` is
+        random.
+        """
         if self._identity_check is not None:
             self.world.note(self.name, "crashes during its identity check")
             self._identity_check = None

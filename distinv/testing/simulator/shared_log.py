@@ -1,12 +1,16 @@
 """Simulation on a shared log (`--set shared_log=True`), with the real relay and log worker.
 
 Faults are injected as usual. There is no leader, so faults aimed at the leader hit a server that
-has clients. Some faults also affect the in-memory log service (see `LogSimulation._inject`). Calls
-to that service may fail before or after taking effect, and records may arrive late or twice.
+has clients.
 
-At the end of every fourth run the service loses records, and all servers must stop. In some other
-runs, the service is restored from a backup and all servers lose their disks. In those runs, only
-the clients can notice that records are missing.
+Some faults also affect the in-memory log service (see `LogSimulation._inject`). Calls to the
+service may fail before or after taking effect, and records may arrive late or twice.
+
+Some runs end with data loss:
+
+- In every fourth run, the service loses records. All servers must notice the loss and stop.
+- In some other runs, the service is restored from a backup and all servers lose their disks. Only
+  the clients can then notice that records are missing.
 """
 
 from __future__ import annotations
@@ -250,8 +254,8 @@ class LogSimulation(Simulation):
     def _behind(self) -> list[SimServer]:
         """Return the servers that should have recovered but are still down or lagging.
 
-        Lag is measured by seq. The log index would not work, because empty records increase it all
-        the time.
+        Lag is measured by seq and not by log index. Empty records are appended all the time, so
+        even a healthy server is often behind the latest index.
         """
         seq = self.world.history.model.seq
         return [each for each in self._quorum if not each.engine or each.engine.machine.seq < seq]
@@ -283,9 +287,10 @@ class LogSimulation(Simulation):
         return backup.last_index + 1, restore
 
     def _write_once_more(self, witness: RelayServer, timeout_us: int) -> bool:
-        """Write one more command, so that the rollback discards real data.
+        """Write one more command, so that the upcoming rollback of the log discards a command.
 
-        Servers do not always notice if only an empty record is lost.
+        Otherwise the rollback might discard only an empty record, a loss that servers do not always
+        notice.
         """
         world, client = self.world, self.clients[0]
         client.final_done = False

@@ -223,10 +223,9 @@ class Simulation:
         self._scenario = None if schedule is None else Scenario(schedule, self)
 
     def _acquainted(self) -> object:
-        """Return None until every running server has received a beacon from every cluster member.
+        """Identify the running server processes, as the `History.acquainted` callback.
 
-        After that, return a value that identifies the running server processes. This method
-        implements `History.acquainted`.
+        Return None if some running server has not yet received a beacon from every cluster member.
         """
         servers = (*self.servers, *self.copies)
         engines = [server.engine for server in servers if server.engine is not None]
@@ -427,9 +426,7 @@ class Simulation:
 
     @property
     def _evicts(self) -> bool:
-        """Whether the run lasts long enough for a leader to evict voters that are healthy but
-        unreachable.
-        """
+        """Whether the run is long enough for a leader to evict unreachable voters."""
         return self.plan.evict_us < PROGRESS_US
 
     def _leave_broken(self, server: SimServer, fault: str) -> None:
@@ -517,8 +514,9 @@ class Simulation:
 
     @property
     def restores(self) -> bool:
-        """Whether the run ends by restoring a backup. Half of the runs in which all servers recover
-        do so.
+        """Whether the run ends by restoring a backup.
+
+        A restore is possible only if all servers recover, and happens in half of those runs.
         """
         seed = self.world.seed
         return self.plan.heal_all and seed % 2 == 1 and seed >= LATER_SEEDS

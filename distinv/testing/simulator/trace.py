@@ -35,12 +35,17 @@ def run_seed(
 ) -> int:
     """Run one seed, print its digest and plan, and return the exit status (1 if it fails).
 
-    `trace` also prints the trace. `settings`, such as "loss=0", change the plan, and `faults` lists
-    the numbers of the faults to keep. `shrink` searches for a smaller run with the same class of
-    failure and prints that run instead. `schedule` names a scenario that replaces the plan's
-    faults. `diagram` is the output file for a diagram of the run, or of the part within `window`.
+    Args:
+        trace: Also print the trace.
+        settings: Changes to the plan, such as "loss=0".
+        faults: Numbers of the faults to keep.
+        shrink: Search for a smaller run with the same class of failure, and print that run instead.
+        schedule: Name of a scenario that replaces the plan's faults.
+        diagram: Output file for a diagram of the run.
+        window: The part of the run to draw.
 
-    Raises ConfigError for an unknown bug, schedule or setting, or if the diagram cannot be drawn.
+    Raises:
+        ConfigError: A bug, schedule or setting is unknown, or the diagram cannot be drawn.
     """
     check_bug_name(injected_bug)
     check_schedule(schedule)

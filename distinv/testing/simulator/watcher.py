@@ -31,15 +31,17 @@ class SimWatch:
         changes.
         """
         self._saved: list[tuple[str, int]] = []
-        """The resume tokens that the client has saved. Each is paired with the index of the next
-        change.
+        """The resume tokens that the client has saved, as (token, index) pairs.
+
+        A watch that resumes from the token must continue at that index in the model's list of
+        changes.
         """
         self._lost: list[str] = []
         """Tokens of changes that a restore has undone."""
         self._restored = False
         self._must_fail = False
-        """Whether the watch is expected to fail, because its position is not in the restored
-        backup.
+        """Whether the watch must fail, because a restore has undone changes that it already
+        received.
         """
 
     def on_restore(self) -> None:

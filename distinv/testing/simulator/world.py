@@ -69,7 +69,11 @@ class Process(ABC):
         self._called_at = FOREVER_US
         """Time at which `_maybe_turn` will next be called. This is never later than `_turn_at`."""
         self._called_then = FOREVER_US
-        """Time of a leftover `_maybe_turn` call that is still in the event queue."""
+        """Time of a `_maybe_turn` call that is queued for after `_called_at`.
+
+        This call was scheduled first, and stayed in the event queue when an earlier call became
+        necessary.
+        """
 
     def deliver(self, data: bytes, source: Address) -> None:
         if self.alive:
@@ -250,7 +254,7 @@ class World(EventQueue):
         return self._blocked.get((source, target), 0) > self.now
 
     def heal_network(self) -> None:
-        """Unblock and unclog all links."""
+        """Unblock all links, and stop holding back datagrams."""
         self._blocked.clear()
         self._clogged.clear()
 

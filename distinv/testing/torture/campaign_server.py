@@ -1,8 +1,10 @@
 """The server program for campaigns: `python -m … [--twice] [--inject-bug BUG] serve …`.
 
 It runs distinv with an accelerated configuration. Voters change within seconds, and the log is so
-short that a server needs a snapshot after a brief absence. An injected bug proves that a campaign
-detects failures. The production command has neither of these options.
+short that a server needs a snapshot after a brief absence.
+
+It also adds two options that the production command does not have. `--twice` appends duplicate
+records to the shared log. `--inject-bug` adds a bug, to prove that a campaign detects failures.
 """
 
 from __future__ import annotations

@@ -116,7 +116,8 @@ class _Checker:
     def can_replay(self) -> bool:
         """Return whether the history can be replayed.
 
-        If any command has an unknown outcome, a replay requires the full ledger.
+        A replay needs the outcome of every command. Outcomes that no client learned come from the
+        ledger, so they are available only if the whole ledger was read.
         """
         evidence = self.evidence
         if evidence.ledger.is_complete:
@@ -241,8 +242,8 @@ class _Checker:
     def _beginnings(self) -> Iterator[tuple[int, int, int, Call]]:
         """Yield (start time, seq, margin, call) for each command and each linearizable read.
 
-        The margin is 1 for a command, which must get a new seq. It is 0 for a read, which may
-        return the latest seq again.
+        The call's seq must exceed every seq seen before its start by at least `margin`. The margin
+        is 1 for a command, which needs a new seq, and 0 for a read.
         """
         for placement in self.evidence.placed.values():
             yield placement.begun, placement.seq, 1, placement.call

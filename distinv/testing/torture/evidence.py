@@ -3,8 +3,8 @@
 The seq of a command comes from its response or from a later `resolve` call. If no client learned
 the outcome, the seq comes from the final read of the ledger.
 
-Attempts that share an idempotency key count as one command, which takes effect at most once.
-However, each rejected attempt gets its own seq.
+Each rejected attempt gets its own seq. All other attempts that share an idempotency key count as
+one command, which takes effect at most once.
 """
 
 from __future__ import annotations
@@ -44,8 +44,9 @@ class Placement:
     begun: int
     """The earliest time at which the command can have been sent."""
     line: int | None
-    """Position of the executed call in the history. None if it is unclear which attempt was
-    executed.
+    """Position in the history of the attempt that was executed.
+
+    None if the command had several attempts and any of them could have been executed.
     """
 
 

@@ -1,7 +1,8 @@
 """Membership faults: servers that leave, lose their disks or restart one by one.
 
-Only one server is replaced at a time, and the next fault waits until the voter set is back to full
-size. No protocol can preserve data if every disk that holds it is lost.
+Losing too many disks at once could destroy every copy of the data, which no protocol can survive.
+Servers are therefore replaced one at a time, and the next fault waits until the voter set is back
+to full size.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ class Members:
     def __init__(self, servers: ServerProcesses) -> None:
         self._processes = servers
         self._leaving: tuple[ServerProcess, NodeId] | None = None
-        """The server that was asked to leave and has not rejoined yet, with its id."""
+        """The (server, id) pair of a server that was asked to leave and has not rejoined yet."""
         self._stopping: ServerProcess | None = None
         """The server that was asked to stop and has not been restarted yet."""
 
@@ -52,7 +53,7 @@ class Members:
         return leaving if self._stopping is None else (*leaving, self._stopping)
 
     async def finish(self) -> None:
-        """Complete any interrupted leave or restart, so that its server is running again."""
+        """Complete any interrupted leave or restart, so that the affected server runs again."""
         if self._stopping is not None:
             await self._stopping.stop()
             self._stopping.launch()
@@ -70,9 +71,10 @@ class Members:
         server.launch()
 
     async def restart(self, server: ServerProcess) -> None:
-        """Restart a server gracefully, and wait until it has caught up with the leader.
+        """Restart a server gracefully, and wait until it has caught up.
 
-        Entries that the leader applies after the restart has begun are not waited for.
+        The server has caught up once it has applied every entry that the leader had applied before
+        the restart.
         """
         await server.wait_ready()  # The server does not handle signals until it is ready.
         applied = (await self._leader()).applied

@@ -132,8 +132,8 @@ class Namespaces:
     def isolate(self, server: int) -> None:
         """Disconnect the server by taking its network link down.
 
-        Odd-numbered servers lose the link at their own interface, and even-numbered servers lose it
-        at the bridge.
+        To cover both ends of a link, the server's own interface goes down if `server` is odd, and
+        its bridge port goes down if `server` is even.
         """
         host, port = self._hosts[server], f"p{server + 1}"
         at = (host, "eth0") if server % 2 else (self._switch, port)

@@ -27,8 +27,8 @@ _POLL_S = 0.02
 _DISK_S = 10.0
 """Maximum time to wait for a server to stop after its disk has been filled."""
 _STOPPING_S = 2.0
-"""Time to wait for a late crash after the disk is freed. The server may already be shutting
-down.
+"""Extra time to wait after freeing the disk, in case the full disk is already making the server
+shut down.
 """
 _READY_S = 60.0
 _FATAL_ERROR_STATUS = 3
@@ -52,7 +52,11 @@ class Nemesis:
         disk: SmallDisk | None,
         log: Callable[[str], None],
     ) -> None:
-        """Set up the handlers. `disk` is the last server's small disk, if it has one."""
+        """Set up the fault handlers.
+
+        `disk` is the disk to fill in disk-full faults, or None. It belongs to the last server in
+        `servers`.
+        """
         self._processes = servers
         self._network = network
         self._recorder = recorder

@@ -36,8 +36,9 @@ class NetworkFaults(Protocol):
         ...
 
     def cut_clients(self, servers: Sequence[int]) -> None:
-        """Block traffic from the clients to these servers. Traffic to the clients may be blocked
-        too.
+        """Block traffic from the clients to these servers.
+
+        An implementation is allowed to block the opposite direction too.
         """
         ...
 

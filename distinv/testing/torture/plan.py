@@ -113,7 +113,10 @@ def leader_kills(seed: int, servers: int, *, hurry: bool = False) -> Iterator[Fa
 
 
 def other_faults(seed: int, servers: int, kinds: Sequence[Kind]) -> Iterator[Fault]:
-    """Yield the faults other than leader kills. Yield nothing if `kinds` includes none."""
+    """Yield faults of the given `kinds`, except leader kills.
+
+    If no other kind is given, yield nothing.
+    """
     random = Random(f"{seed} troubles")
     usual = [kind for kind in _USUAL if kind in kinds]
     chosen = [kind for kind in _RARE if kind in kinds]

@@ -117,7 +117,10 @@ def count_calls(calls: Sequence[Call], check_result: CheckResult | None) -> dict
 
 
 def _resolved(calls: Sequence[Call], check_result: CheckResult | None) -> dict[str, int]:
-    """Count how unknown outcomes were settled by `resolve`, a retry or the ledger."""
+    """Count the commands with an unknown outcome, grouped by what was later learned about them.
+
+    The information comes from `resolve` calls, retries and the ledger.
+    """
     answers = {
         str(call.arguments["key"]): call.outcome
         for call in calls

@@ -156,7 +156,10 @@ class _Chooser:
 
 
 def _last_heartbeats(decoded: Decoded, recording: Recording) -> set[int]:
-    """Return the `id()` of the last heartbeat datagram before each suspected leader failure."""
+    """Find the last heartbeat that each server received before suspecting its leader.
+
+    The heartbeats are returned as the `id()` values of their datagrams.
+    """
     suspicions = {
         (line.who, line.at_us) for line in recording.lines if line.text.startswith("suspecting")
     }

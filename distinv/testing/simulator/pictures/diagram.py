@@ -52,10 +52,13 @@ class Picture(NamedTuple):
 def draw(recording: Recording, title: str, window: Window | None, *, failed: bool) -> Picture:
     """Draw the part of the run within `window`.
 
-    By default, a short run is drawn in full. For a long run, the diagram shows the end if the run
-    failed. Otherwise it shows the first leader failure, or the beginning if no leader failed.
+    Without a window, a short run is drawn in full. For a long run, the diagram shows:
 
-    Raise ConfigError if the window starts after the run has ended or contains too many messages.
+    - the end, if the run failed
+    - the first leader failure, if the run passed
+    - the beginning, if the run passed and no leader failed
+
+    Raise ConfigError if the window contains too many messages or starts after the end of the run.
     """
     world = recording.world
     decoded = decode_all(recording, Decoder(world.seals, world.config.limits.message_bytes))
