@@ -1,7 +1,7 @@
 """Process-wide tracking of the attempts made with each idempotency key.
 
-Invariant: a call fails with a "not applied" error only if that is true of every attempt that this
-process made with the same key. None of those attempts may have been applied, or be applied later.
+Invariant: a call fails with a "not applied" error only if no attempt that this process made with
+the same key has been applied or can still be applied.
 
 A key is *in doubt* while another call with that key is in flight. It is also in doubt if a call
 ended before its caller learned the outcome (OutcomeUnknown or cancellation). Only a receipt or a
@@ -165,7 +165,8 @@ class Attempts:
     def end(self, attempt: Attempt, error: DistinvError | None) -> DistinvError | None:
         """Record that a call has ended. Return the error that its caller should see.
 
-        Even a successful call has an unknown outcome until `settle` is called.
+        Even if the call succeeded, its key stays in doubt until `settle` confirms that the caller
+        has received the result.
         """
         key, entry = attempt.key, attempt.entry
         with _TABLE.lock:
@@ -206,7 +207,8 @@ class Attempts:
     def checked(self, key: str | None, error: DistinvError) -> DistinvError:
         """Return the error to raise for a call that failed before it was registered with `begin`.
 
-        The error becomes OutcomeUnknown if another attempt with the same key may have been applied.
+        Return OutcomeUnknown instead of `error` if another attempt with the same key may have been
+        applied.
         """
         if key is None:
             return error
@@ -258,10 +260,11 @@ class Attempts:
     ) -> T | None:
         """Look up the outcome of a key by calling `lookup`.
 
-        Return None only if the command can no longer be applied. `fence` tries to make the outcomes
-        of abandoned attempts final, and returns whether it succeeded.
+        Before the lookup, `fence` is called to make the outcomes of any abandoned attempts final.
+        It returns whether it succeeded.
 
-        If an attempt may have been applied, Unavailable is converted to OutcomeUnknown.
+        Return None only if the command can no longer be applied. If an attempt may have been
+        applied, raise OutcomeUnknown instead of Unavailable.
         """
         name = self._cluster_name, key
         with _TABLE.lock:

@@ -47,7 +47,7 @@ class ConnectionProblems:
         self.other_history: Address | None = None
         """Address of a server that has the same cluster name but a different history.
 
-        The error message includes this address if no other server answers.
+        If no other server answers, calls fail with an error that names this address.
         """
         self.denied_since: int | None = None
         """Time when a server first rejected the client's key or protocol version."""

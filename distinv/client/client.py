@@ -80,8 +80,8 @@ class InventoryClient(AsyncInventory):
     - `Rejected`, `NotFound` or `InvalidRequest` if the inventory rejects it.
     - `Unavailable` if it was definitely not applied.
     - `OutcomeUnknown` if it may have been applied. Pass the error's `idempotency_key` to `resolve`.
-      Until a receipt or a rejection settles the key, any failed retry with it raises
-      `OutcomeUnknown` again, in every client of this process.
+      If you retry with that key, from any client in this process, every failure is also reported
+      as `OutcomeUnknown` until a call returns a receipt or is rejected.
     - `PermissionDenied` or `VersionMismatch` if the servers do not accept the client's key,
       credential or protocol version.
 

@@ -105,12 +105,11 @@ class ClientDriver:
     async def begin(self, submit: Callable[[int], int], on_end: OnEnd | None = None) -> Waiter:
         """Submit a call, and return a waiter to pass to `end`.
 
-        `submit` receives the current time and calls a method of the session. `Overloaded` is
-        raised only after yielding to other tasks. Otherwise, a caller that retries immediately
-        would prevent the loop from completing the backlog.
+        `submit` receives the current time and calls a method of the session. `on_end` is called
+        exactly once, even if the call is not accepted, is cancelled, or is never awaited.
 
-        `on_end` is called exactly once, even if the call is not accepted, is cancelled, or is never
-        awaited.
+        This method yields to other tasks before it raises `Overloaded`, so that a caller that
+        retries in a tight loop cannot starve the I/O loop.
         """
         now = monotonic_us()
         try:

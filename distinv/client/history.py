@@ -63,8 +63,8 @@ class HistoryCheck:
     def saw(self, server: NodeId, mark: bytes, *, checked: bool) -> None:
         """Record the history position from a server's response.
 
-        `checked` is true if the request was sent only after the server had passed the history
-        check.
+        Pass `checked=True` if the server had already passed the history check when the request was
+        sent.
         """
         if mark > self._mark:
             process = self._process(server)

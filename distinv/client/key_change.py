@@ -4,9 +4,9 @@
 old key. Each step can be repeated. A step that would lock out a server or a client is rejected
 before it is sent to any server.
 
-A second rotation is rejected while one is unfinished. Two rotations that start simultaneously are
-harmless, because servers can communicate as long as they share any key. The one that finishes last
-reports the conflict.
+A new rotation is rejected while another is unfinished, but two rotations that start at the same
+moment can both pass this check. That is harmless, because servers can communicate as long as they
+share any key. The rotation that finishes last reports the conflict.
 """
 
 from __future__ import annotations
@@ -99,7 +99,8 @@ class KeyChange:
     async def _whole_cluster(self) -> ClusterStatus:
         """Return the cluster status, polling again if a server is unreachable.
 
-        The first replies may reveal the new address of a server that has moved.
+        The server may just have moved. The next poll can then reach it at the new address that the
+        other servers reported.
         """
         for _ in range(_STATUS_ATTEMPTS):
             status = await self._get_status()
@@ -147,8 +148,9 @@ class KeyChange:
 def check_done(status: ClusterStatus, step: str, key: str, applied_by: Container[int] = ()) -> None:
     """Check that every server has applied a step of a key rotation.
 
-    Raises Unavailable if a server missed the step. Raises InvalidRequest if a concurrent rotation
-    has undone the step on one of the servers in `applied_by`.
+    `applied_by` holds the servers that confirmed the step. Raises InvalidRequest if a concurrent
+    rotation has since undone the step on any of them. Raises Unavailable if a server missed the
+    step.
     """
     found = _find(status, key)
     having = frozenset[int]() if found is None else found.having

@@ -1,9 +1,9 @@
 """Server selection on a shared log, where every server accepts commands.
 
-The client gives each server a random rank, and pings all servers periodically. From the servers
-with roughly the lowest latency, it picks the one with the highest rank (rendezvous hashing).
-Clients therefore spread evenly across the servers. When a server is added or removed, only the
-clients that use that server move.
+The client pings all servers periodically to find those with roughly the lowest latency. Among
+these, it picks the server with the highest rank (rendezvous hashing). Each client assigns its own
+random ranks, so clients spread evenly across the servers. Adding or removing a server only moves
+clients to or from that server.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class Nearest:
     def begin(self, now: int, avoid: NodeId | None = None) -> None:
         """Start a round of pings.
 
-        `avoid` is a server that the client has just stopped using. That server is excluded, because
-        it may answer pings while ignoring requests.
+        Pass the server that the client has just left as `avoid`. It will not be chosen, because a
+        server can answer pings and still ignore requests.
         """
         if avoid is not None:
             self._avoid, self._avoid_until = avoid, now + self._timing.client_deadline_us

@@ -64,11 +64,12 @@ class PendingRead:
     begun: bool = False
     """Whether a leader may have started to process the request.
 
-    This is true if a response was lost, or if a server told the client to retry.
+    Set when an attempt goes unanswered, or fails for a reason that is not in `_NOT_STARTED`.
     """
     unsettled: bool = False
-    """Whether the request may have taken effect. A "no leader" response sets `begun`, but not this
-    flag.
+    """Whether the request may have taken effect.
+
+    This is stricter than `begun`, which is also set by a "no leader" response.
     """
     sent_at: int = 0
     timeouts: int = 0
@@ -80,8 +81,9 @@ class PendingRead:
 
     @property
     def removes_server(self) -> bool:
-        """Whether this request removes a server. Such a request has succeeded if the server is
-        gone.
+        """Whether this request removes a server.
+
+        If a retry of such a request gets the error "unknown_server", the removal has succeeded.
         """
         return self.admin is not None and self.admin[0] in ("remove", "leave")
 
@@ -188,7 +190,8 @@ class Reads:
     def _unanswered(self, read: PendingRead) -> DistinvError:
         """Return the error for an unanswered request.
 
-        A read is always `Unavailable`, but an admin request that was sent may still take effect.
+        The error is `OutcomeUnknown` for an admin request that may still take effect, and
+        `Unavailable` otherwise.
         """
         in_flight = read.unsettled or read.id in self._queue_of(read).sent
         if read.admin is not None and in_flight:

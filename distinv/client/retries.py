@@ -49,9 +49,9 @@ class SilenceDetector:
 
     It decides when to ping the server and when to give up on it. The router sends the pings.
 
-    A server that was abandoned as silent but later answers is overloaded. Each time this happens,
-    the timeout and the ping interval double. Otherwise, thousands of clients that start at once
-    would keep the server busy with their pings.
+    If a server answers after the client has given up on it, the server was merely overloaded. The
+    detector then doubles its timeout and its ping interval. Without this backoff, thousands of
+    clients that start at once would keep the server busy with their pings.
     """
 
     def __init__(self, timing: Timing) -> None:
@@ -160,8 +160,8 @@ class LeaderProbe:
         """
         self._next_ping_after = 0
         self.resend = False
-        """Whether to resend pending requests to the current server if the leader does not
-        answer.
+        """Whether to resend pending requests to the current server if the ping to the reported
+        leader times out.
         """
         self._ping_us = ping_us
         self._named_us = named_us

@@ -1,9 +1,9 @@
 """Server discovery, selection and failover for a client.
 
 The client talks to one *current server*: the leader if it is known and reachable, or else any
-server that answers. The client leaves that server as soon as it is down or silent, or another
-server turns out to be the leader. It then sends requests only to a server that has since proved to
-be alive, so that calls do not waste their attempts on dead servers.
+server that answers. The client leaves the current server as soon as it is down or silent, or
+another server turns out to be the leader. The next server must first prove that it is alive, so
+that calls do not waste their attempts on dead servers.
 
 On a shared log, every ready server reports itself as the leader. The client leaves a ready server
 only for a nearer one, or to balance the load (see `nearest.py`).
@@ -170,8 +170,8 @@ class Router:
     def cut_off(self, now: int) -> bool:
         """Return whether the leader is up, but this client cannot reach it.
 
-        In that case, the current server must forward requests to the leader. The leader counts as
-        up if the current server still follows it after the client's timeout.
+        This is assumed once the leader has been unreachable for a full timeout while the current
+        server keeps following it. The current server must then forward requests to the leader.
         """
         return (
             self._unreachable is not None
@@ -221,8 +221,8 @@ class Router:
         """Return whether a beacon comes from this client's cluster.
 
         The client stays with the first cluster that it finds, because its session and data would be
-        invalid in any other cluster. It may switch to the sender's cluster only if it has no
-        session, no data and no reachable server.
+        invalid in any other. As an exception, a client with no session and no data may switch to
+        the beacon's cluster when its own servers are all unreachable.
         """
         endpoint = self._endpoint
         if beacon.cluster_id and endpoint.cluster_id == 0:
@@ -247,7 +247,10 @@ class Router:
         return True
 
     def on_dissolved(self, message: ClusterDissolved, now: int) -> None:
-        """Leave a dissolved cluster. A cluster only dissolves if it holds no client data."""
+        """Leave a dissolved cluster.
+
+        Nothing is lost, because only a cluster without client data can dissolve.
+        """
         named = message.cluster_name == self._cluster_name
         if not named or message.cluster_id != self._endpoint.cluster_id:
             return
@@ -347,8 +350,8 @@ class Router:
     def _on_leaderless_list(self, server: Server, message: Servers, now: int) -> None:
         """Handle a server list from a server that has lost its leader.
 
-        The server is always marked as having no leader. Its list is ignored if its ballot is
-        outdated.
+        Mark the sender as having no leader. Adopt the list only if the sender is the current server
+        and its ballot is up to date.
         """
         server.follows = 0
         if server.node != self.current:

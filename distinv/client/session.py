@@ -173,9 +173,9 @@ class ClientSession:
     ) -> int:
         """Submit a read. The value of its completion is the encoded result.
 
-        Reads may complete in any order. For a local read, one server answers from its own state as
-        soon as it has reached `min_seq`. The server waits up to `patience_us` for new changes.
-        Raises Overloaded.
+        Reads may complete in any order. If `linearizable` is false, a single server answers from
+        its own state once that state has reached `min_seq`. `patience_us` is how long the server
+        may wait for new changes before it responds. Raises Overloaded.
         """
         self._router.wake(now)
         return self._reads.submit(query, linearizable, min_seq, deadline, patience_us=patience_us)
@@ -496,9 +496,10 @@ class ClientSession:
         return sent
 
     def _pump_session_closes(self, server_id: NodeId, now: int, cut_off: bool) -> bool:
-        """Send the pending session close requests, and switch to the leader.
+        """Send the pending requests to close sessions.
 
-        Only the leader can close a session. Other servers silently ignore these requests.
+        Also switch to the leader if it is reachable, because other servers silently ignore these
+        requests.
         """
         requests = self._closer.due_requests(now, pass_on=cut_off)
         if not requests:

@@ -495,9 +495,9 @@ class OutcomeCall:
 class UnclaimedOutcomes:
     """A cache of command outcomes that arrived after the caller stopped waiting.
 
-    The cluster does not keep an outcome after delivering it, so `resolve` needs this cache. When
-    the cache is full, the oldest outcome is evicted. This class also tracks the calls that are
-    waiting for such an outcome.
+    `resolve` looks up outcomes here, because the cluster discards them after delivery. When the
+    cache is full, the oldest outcome is evicted. This class also tracks the calls that wait for
+    outcomes that have not arrived yet.
     """
 
     def __init__(self, calls: OpenCalls, limits: Limits) -> None:

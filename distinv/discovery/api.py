@@ -49,10 +49,12 @@ class Refreshing(Protocol):
     async def refresh(self) -> None:
         """Query the name server, registry or cloud API, and cache the result for `targets`.
 
-        This is called in the background after `targets` has been called: immediately the first
-        time, then at most once per `Network.discovery_refresh_us`. Calls never overlap. There is no
-        call before the first announcement, so a factory that needs targets by then must await
-        `refresh` itself.
+        Calls to `targets` trigger a refresh in the background. The first refresh starts
+        immediately, and later ones at most once per `Network.discovery_refresh_us`. Refreshes never
+        overlap.
+
+        No refresh runs before the first announcement. If that announcement needs targets, the
+        factory must await `refresh` itself.
         """
         ...
 

@@ -1,10 +1,10 @@
 """Discovery on the local network by broadcast and multicast, with no configured addresses.
 
-An announcement is sent to the beacon port at every interface's broadcast address, at the multicast
-group, and on loopback. Servers on one machine share that port, and each receives a copy, whether it
-is bound to all addresses or only to the loopback broadcast address.
+Each announcement goes to every interface's broadcast address, to the multicast group, and to
+loopback, always on the beacon port. Servers on one machine share that port, and each receives a
+copy. This includes servers that are bound only to the loopback broadcast address.
 
-A missing network, or one that rejects these datagrams, is not an error; no peers are found.
+If the network is down or rejects these datagrams, discovery finds no peers but raises no error.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ WAITING   no leader in time                                     ASKING, or IDLE 
             wins again                                          WAITING
 any       a leader is elected, or no longer a voter             IDLE
 
-* IDLE if this server still has a leader, so that only another server wanted an election.
+* IDLE if this server still has a leader, which means that another server wanted the election.
 ```
 """
 

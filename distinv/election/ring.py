@@ -2,9 +2,10 @@
 
 See E. Chang and R. Roberts, "An Improved Algorithm for Decentralized Extrema-Finding in Circular
 Configurations of Processes", Communications of the ACM 22(5), 1979. The voters form a ring in
-ascending order of id. An ELECTION message carries the highest id seen so far. A server substitutes
-its own id if that is higher, and drops a message whose id is lower than an id that it has already
-forwarded. The server whose id comes back to it has won, and informs the others with ELECTED.
+ascending order of id. An ELECTION message carries the highest id seen so far. Each server forwards
+the message, substituting its own id if that is higher. A server that has already forwarded a higher
+id drops the message instead. A server wins when it receives its own id, and announces this with
+ELECTED.
 
 Differences from the paper, whose ring is unidirectional, reliable and complete:
 
@@ -29,7 +30,7 @@ PARTICIPATING  its own id came back, or all others are silent:
 ELECTED        no leader in time                                PARTICIPATING, or IDLE *
 any            a leader is elected, or no longer a voter        IDLE
 
-* IDLE if this server still has a leader, so that only another server wanted an election.
+* IDLE if this server still has a leader, which means that another server wanted the election.
 ```
 """
 

@@ -106,8 +106,10 @@ class Acknowledged(Protocol):
     """Optional interface for a strategy that keeps sent messages until they have arrived."""
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> Iterable[MulticastAction]:
-        """Record that `peer` has received every message sent to it in the first `count` calls to
-        `on_send`.
+        """Record that `peer` has received all of its messages up to number `count`.
+
+        Messages are numbered from 1 in the order of the calls to `on_send`, whatever their
+        recipients.
 
         The server usually calls this method a few milliseconds after sending a message. One call
         may cover several messages.

@@ -34,8 +34,8 @@ class Fanout:
 class _Fanout(Fanout, OnlyLinks):
     """A `Fanout` that the server may bypass by sending directly over the links.
 
-    `Fanout` itself lacks the `OnlyLinks` marker, so that the server still calls subclasses and
-    wrappers.
+    The `OnlyLinks` marker is on this class because on `Fanout` it would make the server bypass
+    subclasses and wrappers too.
     """
 
 

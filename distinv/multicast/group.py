@@ -69,9 +69,10 @@ class GroupMulticast:
         return self._on_control_frame(source, frame, now)
 
     def _take_plain(self, source: NodeId, body: bytes) -> Iterable[MulticastAction]:
-        """Deliver a plain message, which also ends the sender's stream for this server.
+        """Deliver a plain message, and stop receiving the sender's stream.
 
-        No segment is lost, because the link has already delivered all earlier segments.
+        A sender switches to plain messages only after it has sent the outstanding segments over the
+        same FIFO link, so no segment is lost.
         """
         self.receivers.pop(source, None)
         return (Deliver(source, body),)

@@ -1,8 +1,8 @@
 """Receives another server's stream, and delivers each segment once, in order and without gaps.
 
 Segments are treated alike whether they arrive from the group or over the link. A missing segment is
-requested over the link after a short random delay. If several servers miss the same segment, the
-first two requests make the sender retransmit it to the group, so the other servers need not request
+requested over the link after a short random delay. Once two servers have requested the same
+segment, the sender retransmits it to the whole group, which saves any other servers from requesting
 it.
 """
 
@@ -19,8 +19,8 @@ from distinv.multicast.frames import ACK, LAST, Frame, encode_frame, encode_rang
 ACKS_PER_WINDOW = 8
 """Number of acknowledgements that a receiver sends per window.
 
-They keep the window moving during a very large message. For ordinary messages, the acknowledgements
-of log entries are enough.
+These acknowledgements matter only for very large messages, which would otherwise stall the window.
+For ordinary messages, the sender can rely on the acknowledgements of log entries.
 """
 _DOUBLINGS_MAX = 2
 """Maximum number of times that the delay between retransmission requests doubles.
@@ -53,9 +53,7 @@ class GroupReceiver:
         self._limits = limits
         self._order = Reordering[Frame](first, _size_of, 2 * limits.link_window_bytes)
         self._request_at: int | None = None
-        """Time of the next check for missing segments. The check may be early, but is never
-        late.
-        """
+        """Time of the next check for missing segments. No request is due before this time."""
         self._ack_at: int | None = None
         self._unacknowledged = 0
         self._unacknowledged_bytes = 0
@@ -120,8 +118,9 @@ class GroupReceiver:
             self._ack_at = soon if self._ack_at is None else min(self._ack_at, soon)
 
     def _request_time(self, now: int) -> int:
-        """Return a time at which to request missing segments. It is random, because other servers
-        may be missing them too.
+        """Return a random time at which to request missing segments.
+
+        The randomness keeps servers that miss the same segments from all requesting them at once.
         """
         spread_us = self._timing.link_ack_us
         return now + spread_us // 4 + self._random.randrange(spread_us)

@@ -57,8 +57,9 @@ EXCLUSION_DOUBLINGS = 3
 s.
 """
 _DOUBLINGS_MAX = 9
-"""Maximum number of times that the probe interval and the exclusion time double. Both reach about a
-minute.
+"""Maximum number of doublings of the probe interval and the exclusion time.
+
+This caps each of them at about a minute.
 """
 
 
@@ -120,7 +121,7 @@ class GroupSender:
         segment after the message.
         """
         self._timed = (0, 0)
-        """The message that is being timed until its acknowledgement, as (number, send time)."""
+        """Number and send time of the message that is used to measure the acknowledgement delay."""
         self._timed_by: dict[NodeId, None] = {}
         """The members that have not yet acknowledged the message in `_timed`."""
         self._smoothed_us = 0
@@ -421,7 +422,7 @@ class GroupSender:
         return self._next_check_at
 
     def on_deadline(self, now: int) -> list[MulticastAction]:
-        """Deal with overdue acknowledgements."""
+        """Handle overdue acknowledgements."""
         actions: list[MulticastAction] = []
         if self._next_check_at is None or self._next_check_at > now:
             return actions

@@ -1,7 +1,8 @@
 """Merge pages of ledger entries or reservations from several partitions by time.
 
-The merged cursor is a JSON object that holds the cursor of each partition with rows left. Every row
-is listed exactly once and in its partition's order, even if the partitions' clocks differ.
+The merged cursor is a JSON object with one cursor for each partition that has more rows. Even if
+the partitions' clocks differ, every row is listed exactly once, and rows from the same partition
+stay in order.
 """
 
 from __future__ import annotations
@@ -48,8 +49,8 @@ async def page_by_time(
     async def read_first(number: int) -> Page[T]:
         """Return the rows that one partition contributes to the merged page.
 
-        If only some of its rows are needed, query the partition again to get the matching `next`
-        cursor.
+        If the merge uses only part of the partition's page, repeat the query with a lower limit.
+        This yields a `next` cursor that points just past the rows used.
         """
         if taken[number] == len(pages[number]):
             return pages[number]

@@ -184,9 +184,11 @@ class PartitionedClient(AsyncInventory):
         """Finish all orders that a crash or an outage interrupted, including other clients' orders.
 
         An order that was already decided is completed. Any other order is aborted, which makes its
-        units available again. This is safe at any time, because a caller whose order is aborted
-        starts over. A client that has sent a multi-partition order also finishes timed-out orders
-        automatically.
+        units available again. Calling this method is always safe: if it aborts an order that is
+        still in progress, the client that sent the order starts over.
+
+        Once a client has sent a multi-partition order, it also finishes timed-out orders
+        automatically in the background.
 
         Args:
             timeout: Seconds to allow for each order.
@@ -225,8 +227,9 @@ class PartitionedBackend(Backend):
         self.group: TaskGroup | None = None
         """Task group for watch queries and for the scan for abandoned orders."""
         self._abandoned: AbandonedOrders | None = None
-        """Scanner for abandoned orders. It starts only when this client sends a multi-partition
-        order, because a read-only client must not write.
+        """Scanner for abandoned orders, started by this client's first multi-partition order.
+
+        The scanner sends commands, so it must not run in a client that only reads.
         """
         self._waiting: dict[anyio.Event, set[int]] = {}
         """The commands that are waiting for the layout check. Each value is the set of partitions
@@ -397,8 +400,8 @@ class PartitionedBackend(Backend):
     ) -> AsyncIterator[Requests]:
         """Check the partition layout before and after a read.
 
-        The second check is needed with older servers, where a client can switch to another cluster
-        during the read.
+        If the servers run an older release, the client can switch to another cluster during the
+        read. The second check detects this.
         """
         if options.get("min_seq") is not None:
             raise InvalidRequest(

@@ -79,7 +79,7 @@ class Attempt:
     def reference(self) -> str:
         """The reference that is stored in each secondary reservation.
 
-        If the order was sent without an idempotency key, this reference also serves as its key.
+        It also serves as the order's key if the caller gave no idempotency key.
         """
         return f"{self.order}:{self.primary}"
 

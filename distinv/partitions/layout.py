@@ -1,13 +1,13 @@
 """Verify that each cluster is the expected partition, and not a wrong, empty or replaced cluster.
 
-Each partition stores a layout record. This record is an item that holds the partition's number, a
-hash of the list of clusters, and the inventory's random id. A client reads the record before its
-first request to that partition. The id is stored in the item's `unit` field, because older clients
-require an exact match of the name and attributes.
+Each partition stores a layout record, which a client reads before its first request to that
+partition. The record is an item that holds the partition's number, a hash of the list of clusters,
+and the inventory's random id. The id is stored in the item's `unit` field, because older clients
+would reject any change to the item's name or attributes.
 
 The records of a new inventory are written in two rounds. The first round writes a pending record to
-every partition, and the second marks the records as complete. So if one partition has a complete
-record and another is empty, the empty partition must have lost its data.
+every partition, and the second marks the records as complete. A complete record thus proves that
+every partition once had a record, so any partition that is now empty has lost its data.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _NO_ID = "each"
 _WITNESS_S = 1.0
 """Maximum time to wait for a second partition to confirm the layout.
 
-It is short, because a partition must remain usable while all others are down.
+The wait is short so that one partition stays usable even if all the others are down.
 """
 
 
@@ -163,10 +163,10 @@ class Layout:
         return await requests.call(number, call)
 
     async def _find_witness(self, requests: Requests, only: Mapping[int, Item]) -> None:
-        """Check that another partition belongs to the same inventory as the given partition.
+        """Check the inventory id of the partition in `only` against the other partitions.
 
-        Raises ConfigError if all the responses name a different inventory. The check passes if no
-        partition responds.
+        Raises ConfigError if other partitions respond but none has the same id. The check passes if
+        none responds.
         """
         ((own, record),) = only.items()
         mismatched: dict[int, Item] = {}

@@ -45,7 +45,7 @@ from distinv.partitions.routing import split
 TTL_US = 30_000_000
 """Time after which an unfinished order attempt expires. It is three times the default timeout.
 
-A retry must use the same value as the original call.
+The value is part of the reserve command, so it must not change between a call and its retry.
 """
 CLEAN_UP_S = 2.0
 """Time allowed for cleaning up after a failed or cancelled order. It is long enough to wait for a
@@ -171,8 +171,8 @@ class Order:
             return await self._complete_late(attempt, replayed=decision.replayed)
 
     async def _complete_late(self, attempt: Attempt, *, replayed: bool) -> Accepted:
-        """Retry the remaining steps of a sale once, in case they failed only because of a
-        timeout.
+        """Try once more to complete a sold order, with a new deadline in case the first try timed
+        out.
         """
         with self._after_sale(attempt):
             sold = await finishing.finish(self._requests.within(CLEAN_UP_S), attempt)
@@ -244,8 +244,9 @@ class Order:
 
     @contextmanager
     def _after_sale(self, attempt: Attempt) -> Iterator[None]:
-        """Convert errors to OutcomeUnknown, since any other error would imply that nothing was
-        sold.
+        """Convert errors that occur after the sale to OutcomeUnknown.
+
+        Any other type of error would wrongly tell the caller that nothing was sold.
         """
         try:
             yield

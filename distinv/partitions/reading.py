@@ -128,7 +128,8 @@ async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts)
 def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[Any, Any]:
     """Merge one page from each partition. Return the rows and the next cursor.
 
-    Rows are included only up to the lowest `next` cursor, because later rows could have gaps.
+    The merged page stops at the lowest of the pages' `next` cursors. Beyond that point, at least
+    one partition has rows that have not been fetched yet.
     """
     key = attrgetter(*order)
     end = min((page.next for page in pages if page.next is not None), default=None)

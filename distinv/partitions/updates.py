@@ -1,9 +1,9 @@
 """Apply a command that spans several partitions and is not an order.
 
-Such a command is applied once in each partition, but not atomically. Commands such as `receive` and
-`put_location` cannot be prepared with a reservation, so all partitions are checked first. If the
-command fails partway anyway, the error says so. Resending the command with the same key completes
-it.
+Such a command is applied once in each partition, but not atomically, because commands such as
+`receive` and `put_location` cannot be prepared with a reservation. To make a partial failure
+unlikely, all partitions are checked first. If the command still fails partway, the error says so,
+and the caller can complete the command by resending it with the same key.
 
 Every partition except the last receives its part of the command with a derived key (`share_key`).
 Once they have all accepted, the last partition receives its part with the caller's key. The

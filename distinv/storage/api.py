@@ -3,10 +3,13 @@
 The runtime calls `recover` once at startup and then `commit`, one call at a time, both from the
 storage thread. It may call `read` from any thread, even during a commit.
 
-An implementation must never return from `commit` before every record is durable, recover part of a
-commit after a crash, hide a corrupt record, or discard an entry before a base at or above it is
-durable. A failed `commit` is never retried: the storage must reject all later calls, and the server
-stops.
+An implementation must follow these rules:
+
+- Return from `commit` only when every record is durable.
+- After a crash, recover each commit either completely or not at all.
+- Never hide a corrupt record.
+- Keep each entry until a `BaseRecord` that covers it is durable.
+- After a failed `commit`, reject all later calls. The server stops and does not retry.
 """
 
 from __future__ import annotations
@@ -58,14 +61,16 @@ class BootstrapRecord(msgspec.Struct, frozen=True, array_like=True, tag=5):
 class BaseRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """Moves the start of the log to just after `position`. That point is called the base.
 
-    The other fields preserve the information that is still needed from the discarded entries.
+    The other fields preserve the information that is still needed from the discarded entries. There
+    are two cases:
 
-    If the log contains exactly this position, the entries up to it are discarded and later ones are
-    kept (compaction). If the log ends earlier or has diverged, all entries are discarded and the
-    next one follows `position` (snapshot installation).
+    - Compaction: the log contains `position`. The entries up to it are discarded, and later ones
+      are kept.
+    - Snapshot installation: the log ends before `position` or has diverged. All entries are
+      discarded, and the log continues after `position`.
 
-    The base can only move forward. An exact copy of the current `BaseRecord` is also allowed, and
-    has no effect.
+    The base can only move forward. Repeating the current `BaseRecord` exactly is allowed, and has
+    no effect.
     """
 
     position: Position
@@ -105,10 +110,12 @@ class Recovered:
 class Storage(Protocol):
     """The storage for one data directory, which stays locked while it is open.
 
-    A storage that never blocks may set the attribute `in_memory = True`. It is then called on the
-    event loop instead of from a thread, and the server keeps its store in memory too. If its data
-    survives `close`, it must also have a method `set_aside()`. The server calls that after `close`
-    when its cluster has dissolved, and the factory must then return an empty storage.
+    A storage that never blocks may set the attribute `in_memory = True`. The server then calls the
+    storage on the event loop instead of from a thread, and keeps the store in memory too.
+
+    An in-memory storage whose data survives `close` must also have a `set_aside()` method. When the
+    cluster dissolves, the server calls `close` and then `set_aside`. After that, the factory must
+    return an empty storage.
     """
 
     def recover(self) -> Recovered:

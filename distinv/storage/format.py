@@ -15,9 +15,9 @@ write     The consecutive sectors that one commit wrote. Write numbers are never
           next segment, which is enlarged if necessary.
 record    A *record head* (checksum, length, current promise) and a MessagePack body, which is
           either an opening or one of the records in `distinv.storage.api`.
-opening   The first record of every segment. It repeats all state other than the entries, including
-          the base. Earlier segments can therefore be deleted once the base is at or above `before`,
-          the end of the log when this segment was started.
+opening   The first record of every segment. It repeats the base and all other state except the
+          entries. Its field `before` is the end of the log when the segment was started. Once the
+          base reaches `before`, the earlier segments hold nothing of value and can be deleted.
 
 Version 2 added the base. Version 1 segments are read but never appended to: the next commit, which
 may contain a base, starts a version 2 segment. A release that reads only version 1 rejects that

@@ -189,8 +189,8 @@ class JournalState:
     def opened(cls, opening: OpeningRecord, promised: Ballot) -> JournalState:
         """Return the journal's state at the start of the oldest segment.
 
-        Entries from earlier segments are missing from this state. After the scan, `is_anchored`
-        tells whether they were compacted (True) or lost (False).
+        This state lacks the entries of any earlier segments. After the scan, `is_anchored` is True
+        if those entries were compacted, and False if they were lost.
         """
         return cls(
             base=opening.base,
@@ -221,9 +221,10 @@ class JournalState:
     def plan(
         self, records: Sequence[Record], position_at: Callable[[int], Position]
     ) -> list[Position]:
-        """Validate `records` without applying them, and return the end of the log after each one.
+        """Validate `records` without applying them.
 
-        `position_at` returns the position of an existing entry. Raises InconsistentRecordError.
+        Return, for each record, the last position that the log would have after that record.
+        `position_at` looks up the position of an existing entry. Raises InconsistentRecordError.
         """
         plan = _Plan(position_at, self.base, self.origin, self.last, self.node, self.last.index)
         ends: list[Position] = []

@@ -5,9 +5,11 @@
 commit is appended after any data that is already there.
 
 For compaction, a `BaseRecord` is committed like any other record. Once it is durable, a background
-thread unlinks the segments that hold only discarded entries, oldest first. Any that survive a crash
-are unlinked after the first commit of the next run. Segment files are not recycled: recovery trusts
-every nonzero sector, so a reused file would have to be zero-filled just like a new one.
+thread unlinks the segments that hold only discarded entries, oldest first. If a crash interrupts
+the thread, the remaining segments are unlinked after the first commit of the next run.
+
+Segment files are not recycled, because that would save no work. Recovery trusts every nonzero
+sector, so a reused file would have to be zero-filled just like a new one.
 """
 
 from __future__ import annotations

@@ -74,7 +74,7 @@ class Scan:
     Segments in an older format do not count.
     """
     torn: TornWrite | None = None
-    """The most recent incomplete write, unless a complete write follows it."""
+    """The incomplete write at the end of the journal, or None if the last write is complete."""
 
 
 def scan(files: Files, directory: Path) -> Scan:

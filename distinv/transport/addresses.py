@@ -31,10 +31,10 @@ class Binding:
 
 
 def group_of(cluster_name: str, key: bytes | None, network: Network) -> Address:
-    """Return the cluster's multicast group, derived from its name and key.
+    """Return the address of the cluster's multicast group, derived from its name and key.
 
-    If two clusters get the same group, they reject each other's datagrams. The address has local
-    scope, so routers do not forward it to other sites (RFC 2365).
+    A collision is harmless, because clusters reject each other's datagrams. The address has local
+    scope, so routers do not forward its traffic to other sites (RFC 2365).
     """
     digest = blake2b(cluster_name.encode(), key=key or b"", person=b"distinv group").digest()
     host = f"239.255.{digest[0]}.{digest[1]}"

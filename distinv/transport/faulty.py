@@ -9,7 +9,7 @@ wrap any transport, with explicit settings and a `Cuts` object for creating part
     cuts.cut(("127.0.0.1", 4748))
 
 Faults are applied to each datagram independently, including beacons. For a datagram sent to the
-cluster's multicast group, each receiver applies them separately.
+cluster's multicast group, each receiver injects its own faults.
 
 Another process can change the faults through a control file, given as `faulty(…, steering=path)` or
 in the DISTINV_FAULTS environment variable. The file contains one JSON object and must be replaced
@@ -18,8 +18,8 @@ atomically, as `distinv.testing.steering.FaultControl` does. All keys are option
     {"loss": 0.1, "duplicate": 0.01, "delay": 0.2, "delay_max_us": 20000,
      "cut": ["127.0.0.1:4748"], "cut_to": [], "cut_from": ["*"]}
 
-Omitted settings revert to their initial values. The file is checked before datagrams are processed,
-at most every 10 ms, and a change applies to all later datagrams.
+A setting that the file omits has the value that the transport was created with. The transport
+checks the file for changes before it processes datagrams, but at most once every 10 ms.
 """
 
 from __future__ import annotations

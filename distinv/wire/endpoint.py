@@ -297,7 +297,7 @@ class Endpoint:
         ]
 
     def _match_peer_seal(self, peer: Peer) -> None:
-        """Switch to the key that the peer just used, unless we already use our primary key with
+        """Adopt the key that the peer just used. A link that already uses our primary key keeps
         it.
         """
         if peer.seal is not self._seal:
@@ -348,9 +348,11 @@ class Endpoint:
     ) -> None:
         """Handle a datagram that a known peer sent from a new address.
 
-        If the datagram was addressed to this process (`for_us`), switch to the new address. A
-        broadcast is weaker evidence, because peers broadcast from all of their addresses. It only
-        triggers a handshake, and only if the old address has gone silent.
+        If the datagram was addressed to this process (`for_us`), switch to the new address.
+
+        A broadcast does not prove that the peer has moved, because peers broadcast from all of
+        their addresses. For a broadcast, start a handshake at the new address if the old address
+        has gone silent.
         """
         if not for_us:
             if peer.seems_moved(now):
@@ -414,7 +416,10 @@ class Endpoint:
     # --- key mismatches ---------------------------------------------------------------------
 
     def _reply_wrong_key(self, header: Header, address: Address, now: int) -> None:
-        """Report a key mismatch, and send our fingerprint so that the peer can report it too."""
+        """Report a key mismatch locally, and send our key's fingerprint to the peer.
+
+        The fingerprint lets the peer report the mismatch too.
+        """
         theirs = _key_name(header.fingerprint).replace("the key", "the key or credential")
         detail = f"the peer has {theirs}, but this process has {_key_name(self._seal.key_print)}"
         if not self._notice("wrong_key", address, detail, now):
@@ -536,7 +541,7 @@ class Endpoint:
     def mark_client(self, peer: NodeId) -> None:
         """Mark `peer` as a client. Retransmission to a client pauses while the client is silent.
 
-        A client that is waiting for a reply is never silent, so no reply is held up.
+        The pause cannot delay a reply, because a client keeps sending pings while it waits for one.
         """
         known = self._peers.get(peer)
         if known is not None:

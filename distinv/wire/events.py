@@ -20,11 +20,11 @@ class Incoming(msgspec.Struct, frozen=True, gc=False):
     address: Address
     body: bytes
     fresh: bool
-    """Whether the message is known to be new and meant for this run of the process.
+    """Whether the message is known to be new and addressed to this run of the process.
 
-    If False, the message may be a replay, or a reply to an earlier run. In that case only Discover,
-    Beacon, IdentityProbe, IdentityConflict and the inter-cluster messages of
-    `distinv.server.dissolving` are accepted.
+    A message that is not fresh may be a replay, or a reply to an earlier run. Such a message is
+    accepted only if it is a Discover, Beacon, IdentityProbe, IdentityConflict or inter-cluster
+    message (see `distinv.server.dissolving`).
     """
     foreign: bool
     """Whether the sender belongs to another cluster.

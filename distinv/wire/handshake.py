@@ -1,9 +1,9 @@
 """A challenge-response handshake that verifies which process currently runs under a peer's id.
 
-A peer's process (its boot id) is *adopted* only when it echoes a random challenge in a Hello. That
-proves that the Hello was created after the challenge, by a holder of the key. All earlier datagrams
-from that process are then treated as stale, so replaying recorded traffic can never revive an
-earlier process or a closed link.
+A peer's process, identified by its boot id, is *adopted* only when it echoes a random challenge in
+a Hello. The echo proves that the Hello is recent and comes from a holder of the key. Datagrams sent
+before this Hello are treated as stale, so replaying recorded traffic can never revive an earlier
+process or a closed link.
 
     A                                                    B
     Hello(challenge a, wants reply)                  ─►
@@ -11,8 +11,8 @@ earlier process or a closed link.
     B is adopted; Hello(challenge a, echo b)         ─►
                                                          A is adopted
 
-A process keeps the same challenge for as long as it keeps its state for the peer. If a peer's
-challenge changes, it has therefore forgotten us and lost its link state.
+A process keeps the same challenge for as long as it keeps its state for the peer. A new
+challenge from a peer therefore means that the peer has forgotten us and lost its link state.
 """
 
 from __future__ import annotations
@@ -96,9 +96,9 @@ class Handshake:
     ) -> HandshakeResult:
         """Handle a Hello. `boot` is the sender's boot id.
 
-        If the sender is already connected, the caller must first check that the Hello is not a
-        replay. Pass `silent=True` if the connected process has been silent for so long that it must
-        be dead.
+        If the Hello comes from the process that is already connected, the caller must first rule
+        out a replay. `silent` means that the connected process is presumed dead after a long
+        silence.
         """
         if boot == self.boot:
             return self._on_known(hello, counter)

@@ -381,8 +381,9 @@ class LinkReceiver:
             self.ask_at = min(self.ask_at, ask_at)
 
     def end_datagram(self, now: int) -> None:
-        """Count a received datagram, and request the segments that are three datagrams overdue.
+        """Count a received datagram, and request any segment that is now presumed lost.
 
+        A segment is presumed lost if it is still missing three datagrams after the gap appeared.
         Call this method only while segments are missing (`ask_at` is set).
         """
         self._datagrams += 1

@@ -35,13 +35,15 @@ class Mark(NamedTuple):
     """
     seq: int
     number: int
-    """Together with `seq`, the key of the last ledger row.
+    """Number of the last ledger row. The pair (`seq`, `number`) identifies that row.
 
-    The number distinguishes rows that share a `seq`, such as expired reservations.
+    `seq` alone is not enough, because several rows can share it, for example when reservations
+    expire.
     """
     checksum: int
-    """Checksum of the last ledger row. It can identify the history even after the log is
-    compacted.
+    """Checksum of the last ledger row.
+
+    The ledger outlives log compaction, so this checksum can still identify the history afterward.
     """
 
     def encode(self) -> bytes:

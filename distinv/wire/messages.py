@@ -79,7 +79,10 @@ class Beacon(_Message, frozen=True, tag=2):
     mark: EncodedMark = b""
     """How far the sender has applied the log. Empty unless the cluster uses a shared log."""
     forked: Number = 0
-    """The receiver's id if the two servers' histories have diverged, or else 0."""
+    """Set to the receiver's id to tell it that its history has diverged from the sender's.
+
+    Otherwise 0.
+    """
 
 
 class IdentityProbe(_Message, frozen=True, tag=3):
@@ -136,9 +139,7 @@ class ClusterDissolved(_Message, frozen=True, tag=9):
     cluster_name: Text
     cluster_id: Number
     successor: Number
-    """Id of the cluster that replaces the dissolved one, or 0 if unknown. Both have the same
-    name.
-    """
+    """Id of the cluster that takes over the dissolved cluster's name, or 0 if unknown."""
 
 
 # --- bootstrap (ordered) ----------------------------------------------------------------------
@@ -267,7 +268,7 @@ class PullReply(_Message, frozen=True, tag=19):
     held: bool
     """Whether the sender has the last entry that was requested."""
     matches: Number
-    """The index from which to retry if the sender's log lacks the requested start position."""
+    """The index from which to retry the request if `after` is not in the responder's log."""
     base: Number
     """Index of the sender's last compacted entry. Entries up to here exist only in a snapshot."""
 
@@ -286,9 +287,9 @@ class Heartbeat(_Message, frozen=True, tag=20):
     acknowledged: Number | None = None
     """The highest index that the follower has acknowledged to this leader.
 
-    The leader sends it after a link reset, so that the follower can detect data loss (see
-    `distinv.core.votes`). It is 0 if no entries were acknowledged, and None if the follower has not
-    replied yet.
+    The leader sends this index after a link reset, so that the follower can detect whether it has
+    lost data (see `distinv.core.votes`). 0 means that the follower has replied but acknowledged no
+    entries. None means that it has not replied yet.
     """
 
 
@@ -359,7 +360,8 @@ class SnapshotNeeded(_Message, frozen=True, tag=33):
 class SnapshotPull(_Message, frozen=True, tag=34):
     """Requests the next chunk of a snapshot. Unordered.
 
-    The receiver may instead send any other snapshot whose index is greater than `above`.
+    The reply may contain a chunk of a different snapshot, provided that the snapshot's index is
+    greater than `above`.
     """
 
     digest: Annotated[bytes, Meta(max_length=HASH_BYTES)]
@@ -372,8 +374,8 @@ class SnapshotPart(_Message, frozen=True, tag=35):
     """A chunk of the snapshot that `head` describes, starting at `offset`. Ordered."""
 
     head: SnapshotHead | None
-    """Description of the snapshot. None means that it is not ready, so the receiver should
-    retry.
+    """Description of the snapshot, or None if the snapshot is not ready and must be requested
+    again.
     """
     offset: Number
     data: bytes
@@ -390,10 +392,10 @@ class ReadIndexReply(_Message, frozen=True, tag=41):
     number: Number
     ballot: Ballot
     index: Annotated[int, Meta(ge=-1, le=NUMBER_MAX)]
-    """The follower may answer its waiting reads once it has applied this index.
+    """The index that the follower must apply before it answers its waiting reads.
 
-    Reads that arrived after the follower sent `ReadIndex` must wait for the next reply. The value
-    is -1 if the replying server is not the leader.
+    The index covers only the reads that were waiting when the follower sent `ReadIndex`. It is -1
+    if the replying server is not the leader.
     """
 
 
@@ -471,9 +473,13 @@ class RequestNotAppended(_Message, frozen=True, tag=54):
     """The command number, or the nonce of an `OpenSession`."""
     copy: Number
     reason: Text
-    """One of no_leader, not_leader, no_quorum (too few servers can reach each other), overloaded,
-    gap, invalid_request, permission_denied, session_expired, or version_mismatch (not all servers
-    support the command).
+    """The reason code, which is one of:
+
+    - no_leader or not_leader
+    - no_quorum: too few servers can reach each other
+    - overloaded, gap or session_expired
+    - invalid_request or permission_denied
+    - version_mismatch: not all servers support the command
     """
     detail: Text
     leader: Number
@@ -717,7 +723,7 @@ class Removed(_Message, frozen=True, tag=66):
     voters_index: Number
     """Index of the leader's latest voter set.
 
-    Only a later voter set can make the receiver a voter again.
+    The receiver stays removed unless a voter set with a higher index includes it again.
     """
 
 

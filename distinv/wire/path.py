@@ -5,10 +5,11 @@ datagram holds several segments. The datagram size can therefore change at any t
 or duplicating data in the stream, and without involving the peer.
 
 If segments have to be retransmitted after large datagrams were sent, the path is probed (as in RFC
-8899). A probe is a Hello padded to the full size, which every release replies to. Datagrams stay
-small from the third unanswered probe until any probe is answered, so packet loss or a partition
-shrinks them only temporarily. Probes accompany other traffic and have no timer, so an idle link
-sends none.
+8899). A probe is a Hello padded to the full size, so peers of any release answer it. After three
+unanswered probes, the link switches to small datagrams. It switches back as soon as a probe is
+answered, so packet loss or a partition has no lasting effect.
+
+Probes accompany other traffic and have no timer, so an idle link sends none.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ SMALL_PAYLOAD_BYTES = 576 - IP_AND_UDP_BYTES
 NETWORK_PAYLOAD_BYTES_MAX = 9_216
 """Size of the largest jumbo frame.
 
-A larger datagram size can only be meant for loopback, so the MTU is then not probed.
+If the configured datagram size is larger, the path is assumed to be loopback and is not probed.
 """
 
 _PROBES_TO_SHRINK = 3

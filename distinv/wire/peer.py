@@ -107,8 +107,8 @@ class Peer:
     def drop_links(self, *, restarted: bool) -> None:
         """Reset the link because the peer has restarted or has forgotten about us.
 
-        The receiving side is reset only after a restart, because only then do the peer's epoch
-        numbers start over.
+        The sending side is always reset. After a restart, the receiving side is reset too, because
+        a restarted peer numbers its epochs from the beginning again.
         """
         self._begin_stream()
         self.urgent.clear()
@@ -213,9 +213,9 @@ class Peer:
     def may_move(self, now: int) -> bool:
         """Return whether to switch to the peer's new address now.
 
-        Switches are rate-limited. Otherwise two servers that share two networks could alternate
-        between them forever. Two switches in a row are allowed, so that a switch caused by an
-        attacker can be undone at once.
+        Switches are rate-limited, because a peer that is reachable on two networks could otherwise
+        cause endless switching between its addresses. The limit allows two switches in a row, so
+        that the real peer can immediately undo a switch caused by an attacker.
         """
         if now >= self._moves_reset_at:
             pause_us = self._context.timing.suspect_floor_us

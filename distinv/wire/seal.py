@@ -57,10 +57,11 @@ class Seal(Protocol):
         ...
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
-        """Find a way to decrypt a datagram whose key fingerprint differs from this seal's.
+        """Return an `Opener` for a datagram whose key fingerprint differs from this seal's.
 
-        Return None if the fingerprint is unknown. `sealed` is everything after the header. Raises
-        BadDatagram if the datagram should be dropped without reporting a key mismatch.
+        `sealed` is everything after the header. Return None if the fingerprint is unknown, which
+        the caller reports as a key mismatch. Raise BadDatagram to drop the datagram without such a
+        report.
         """
         ...
 

@@ -32,7 +32,8 @@ _FIELDS = fields(SharedLimits)
 def encode_limits(limits: SharedLimits, protocol: int = 2) -> tuple[Limit, ...]:
     """Return the limits that differ from the defaults; usually there are none.
 
-    Beacons use the form of protocol 2, in which a limit of a million keys is also a default.
+    Before protocol 3, `keys_max` defaulted to one million, so for those protocols that value is
+    omitted too. Beacons always use protocol 2 for their limits.
     """
     if protocol < 3 and limits.keys_max == KEYS_MAX_BEFORE_PROTOCOL_3:
         limits = evolve(limits, keys_max=NO_KEY_LIMIT)
