@@ -25,7 +25,7 @@ from distinv._util.field_types import (
 from distinv.entry import Ballot, Entry, Position, SnapshotHead, VoterSet
 from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.mark import EncodedMark
-from distinv.wire.shared_limits import Limit
+from distinv.wire.shared_limits import Limit, LimitUse
 
 _MANY = Meta(max_length=ITEMS_MAX)
 
@@ -666,6 +666,8 @@ class StatusReply(_Message, frozen=True, tag=62):
     """None if the server keeps its data in memory or does not report disk space."""
     forks: Annotated[tuple[ServerInfo, ...], _MANY] = ()
     """Running servers that have this cluster's id but a different history."""
+    limit_use: Annotated[tuple[LimitUse, ...], _MANY] = ()
+    """How full the limits are at index `applied`. Empty if the server does not report this."""
 
 
 class EndSession(_Message, frozen=True, tag=63):

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from attrs import evolve, fields
 
-from distinv._util.field_types import Number
+from distinv._util.field_types import Number, Text
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits, SharedLimits
 
 
@@ -18,6 +18,15 @@ class Limit(NamedTuple):
     number: Number
     """Zero-based position of the field in `SharedLimits`."""
     value: Number
+
+
+class LimitUse(NamedTuple):
+    """The use of a shared limit that fills up, and then causes commands to be rejected."""
+
+    name: Text
+    """Name of the field in `SharedLimits`."""
+    used: Number
+    maximum: Number
 
 
 LIMITS_REPORTED_SINCE = 2

@@ -20,7 +20,7 @@ from typing import NamedTuple, Self
 
 import msgspec
 
-from distinv.config import Limits
+from distinv.config import NO_KEY_LIMIT, Limits
 from distinv.core.sessions import SessionTable, Skip
 from distinv.credentials import Claims
 from distinv.entry import (
@@ -110,7 +110,7 @@ from distinv.wire.batch import (
     unique_session_id,
 )
 from distinv.wire.frame import PROTOCOL_VERSIONS
-from distinv.wire.shared_limits import are_known, encode_limits, with_shared_limits
+from distinv.wire.shared_limits import LimitUse, are_known, encode_limits, with_shared_limits
 
 
 class Applied(NamedTuple):
@@ -545,6 +545,20 @@ class StateMachine:
         return self.seq > 0 or len(self._sessions) > 0 or bool(self.revoked or self.dropped_keys)
 
     # --- reading ------------------------------------------------------------------------------
+
+    def limit_use(self) -> tuple[LimitUse, ...]:
+        """Return the use of each limit that can fill up, omitting those that are lifted.
+
+        Sessions are not listed, because a new session evicts an old one and is never rejected.
+        """
+        tables, limits = self._tables, self.limits
+        found = (
+            LimitUse("keys_max", self._keys.count, self._keys.limit),
+            LimitUse("reservations_max", tables.reservations.lines, limits.reservations_max),
+            LimitUse("counts_max", len(tables.counts.live), limits.counts_max),
+            LimitUse("locations_max", tables.count_locations(), limits.locations_max),
+        )
+        return tuple([each for each in found if each.maximum < NO_KEY_LIMIT])
 
     def query(self, data: bytes) -> bytes:
         """Run an encoded query against the applied state, and return the encoded result."""
