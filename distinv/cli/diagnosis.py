@@ -8,12 +8,21 @@ from attrs import frozen
 
 from distinv.cli.beacon_listener import Observations, SeenServer
 from distinv.cli.status import describe_key
-from distinv.client.status import cluster_status, keys_in_use, low_disk, other_limits, put_back
-from distinv.config import SECOND
+from distinv.client.status import (
+    cluster_status,
+    describe_use,
+    filling_limits,
+    keys_in_use,
+    low_disk,
+    other_limits,
+    put_back,
+)
+from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, SECOND
 from distinv.transport.api import Address
 from distinv.wire.events import Notice
 from distinv.wire.frame import PROTOCOL_VERSIONS, common_protocol, mismatch
 from distinv.wire.messages import StatusReply
+from distinv.wire.shared_limits import LimitUse
 
 
 @frozen
@@ -37,6 +46,11 @@ def bad(text: str) -> Finding:
 def note(text: str) -> Finding:
     """Return a finding that is only informational. It does not count as a problem."""
     return Finding(True, text, "--")
+
+
+def warning(text: str) -> Finding:
+    """Return a finding that is not a problem yet, but will become one if nobody acts."""
+    return Finding(True, f"warning: {text}", "! ")
 
 
 NO_OBSERVATIONS = Observations()
@@ -76,6 +90,7 @@ def diagnose(
         found += _clocks(members)
         found += _duplicate_clusters(cluster, best.cluster_id, seen)
     found += map(bad, low_disk(replies))
+    found += map(_filling_limit, filling_limits(replies))
     found += _other_limits(replies)
     found += [note(f"{each}. {_ROLLBACK_ADVICE}") for each in put_back(replies)]
     found += _several_keys(replies)
@@ -320,6 +335,39 @@ def _joining(blank: Sequence[str]) -> Finding:
         f"these servers have not joined the cluster yet: {_list(blank)}. Joining takes seconds "
         "once there is a leader; if this persists, check their logs"
     )
+
+
+# --- limits that fill up --------------------------------------------------------------------------
+
+_FULL_PERCENT = 99
+"""Use from which a limit counts as full.
+
+A limit that rejects commands is rarely at exactly 100%: keys keep expiring, and a reservation needs
+room for all of its lines.
+"""
+_REJECTED_AND_REMEDY = {
+    "keys_max": ("commands with a new idempotency key", "Wait for old keys to expire"),
+    "reservations_max": (
+        "new reservations",
+        "Fulfill or release forgotten reservations (see `distinv reservations`)",
+    ),
+    "counts_max": ("new stocktakes", "Apply or discard stocktakes (see `distinv count list`)"),
+    "locations_max": ("new locations", "Delete unused locations"),
+}
+
+
+def _filling_limit(use: LimitUse) -> Finding:
+    # A later release may report further limits.
+    rejected, remedy = _REJECTED_AND_REMEDY.get(use.name, ("some commands", "Reduce its use"))
+    if (use.name, use.maximum) == ("keys_max", KEYS_MAX_BEFORE_PROTOCOL_3):
+        remedy = "Unless you set this limit yourself, upgrade all servers to remove it"
+    advice = (
+        f"{remedy}, or restart every server with a higher `--limit {use.name}=N`. The new value "
+        'applies from the next command on; see "Changing a shared limit" in docs/configuration.md'
+    )
+    if 100 * use.used >= _FULL_PERCENT * use.maximum:
+        return bad(f"{describe_use(use)}, so {rejected} can be rejected. {advice}")
+    return warning(f"{describe_use(use)}. When it is full, {rejected} are rejected. {advice}")
 
 
 # --- clocks ---------------------------------------------------------------------------------------

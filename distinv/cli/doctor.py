@@ -33,8 +33,8 @@ def add_to(commands: Commands) -> None:
         description="Search for the cluster's servers for a few seconds. Report which servers "
         "are present, which are missing, and how many votes are needed. Also report "
         "other clusters, mismatched keys or versions, and copied data directories. "
-        "Check that the cluster accepts writes and has free disk space. The exit "
-        "status is 1 if there is a problem.",
+        "Check that the cluster accepts writes, has free disk space, and is not close to a limit. "
+        "The exit status is 1 if there is a problem.",
     )
     add_client(parser)
     describe_default(

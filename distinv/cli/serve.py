@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from distinv._util.platforms import require_posix
 from distinv.cli.background import output_in_background
+from distinv.cli.limit_option import add_limits, with_limits
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
 from distinv.cli.options import (
     Commands,
@@ -100,6 +101,7 @@ def add_to(commands: Commands) -> None:
         metavar="HOST:PORT",
         help="serve /metrics, /healthz and /readyz on this address",
     )
+    add_limits(parser)
     add_monitoring(parser)
     parser.add_argument(
         "--until-stdin-closes",
@@ -151,7 +153,7 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
         servers=servers_of(options),
         insecure=options.insecure,
         server_name=options.name,
-        config=config_of(options),
+        config=with_limits(config_of(options), options),
         preempt=options.preempt,
         seed=options.seed,
         plugins=plugins,

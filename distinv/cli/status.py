@@ -96,7 +96,7 @@ def show(found: ClusterStatus, *, digest: bool = False) -> None:
         say(f"free disk space: {', '.join(free)}")
     for line in (*found.log_problems, *found.log_warnings, *found.other_limits, *found.put_back):
         say(line)
-    for line in (*found.low_disk, *found.forks):
+    for line in (*found.low_disk, *found.filling_limits, *found.forks):
         say(line)
     if len(found.keys) > 1:
         say("a key rotation is in progress:", *map(describe_key, found.keys))

@@ -12,7 +12,7 @@ from distinv.entry import NodeId
 from distinv.model import datetime_of
 from distinv.transport.api import Address
 from distinv.wire.messages import KeyUser, ServerInfo, StatusReply
-from distinv.wire.shared_limits import differences
+from distinv.wire.shared_limits import LimitUse, differences
 
 UNREACHABLE = "unreachable"
 SERVING = ("leader", "relay")
@@ -25,6 +25,8 @@ _LOW_DISK_BYTES = (32 << 20, 1 << 30)
 The threshold is a tenth of the disk's size, clamped to this range. The alert rule uses the same
 values.
 """
+_LIMIT_WARNING_PERCENT = 80
+"""Use of a limit from which it is reported. The alert rule uses the same value."""
 
 
 @frozen
@@ -158,6 +160,8 @@ class ClusterStatus:
     """One message for each server whose disk is nearly full."""
     forks: tuple[str, ...] = ()
     """One message for each server that has detected a diverged copy of its cluster."""
+    filling_limits: tuple[str, ...] = ()
+    """One message for each limit of which at least 80% is used."""
 
 
 def cluster_status(
@@ -213,6 +217,7 @@ def cluster_status(
         tuple({line: None for reply in replies if reply.log for line in reply.log.warnings}),
         low_disk=low_disk(replies),
         forks=tuple([_describe_forks(reply) for reply in replies if reply.forks]),
+        filling_limits=tuple(map(describe_use, filling_limits(replies))),
     )
 
 
@@ -312,6 +317,24 @@ def low_disk(replies: Sequence[StatusReply]) -> tuple[str, ...]:
             and disk.free_bytes < max(least, min(disk.total_bytes // 10, most))
         ]
     )
+
+
+def filling_limits(replies: Sequence[StatusReply]) -> list[LimitUse]:
+    """Return the limits that are nearly full, on the most up-to-date server that reports any.
+
+    A server with other limits is excluded from the cluster, so its figures can be outdated. Older
+    servers report none.
+    """
+    reporting = [reply for reply in replies if reply.limit_use and reply.role != "blank"]
+    if not reporting:
+        return []
+    uses = max(reporting, key=lambda reply: reply.applied).limit_use
+    return [use for use in uses if 100 * use.used >= _LIMIT_WARNING_PERCENT * use.maximum]
+
+
+def describe_use(use: LimitUse) -> str:
+    percent = 100 * use.used // use.maximum if use.maximum else 100
+    return f"the limit {use.name} is {percent}% used ({use.used:,} of {use.maximum:,})"
 
 
 def size_text(size: int) -> str:

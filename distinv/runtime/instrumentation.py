@@ -121,6 +121,7 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         log=node.log_status(),
         stalled_us=engine.control.commits.stalled_us,
         disk=engine.control.disk,
+        limit_use=engine.machine.limit_use(),
     )
 
 

@@ -18,6 +18,7 @@ from distinv.errors import PluginError
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
 from distinv.transport.api import Address
 from distinv.wire.messages import DiskSpace, LogStatus, ServerInfo
+from distinv.wire.shared_limits import LimitUse
 
 LOGGER = logging.getLogger("distinv")
 
@@ -96,6 +97,8 @@ class Tick:
     """How long the server has been waiting for the next log entry to be committed and applied."""
     disk: DiskSpace | None = None
     """The `free_bytes` and `total_bytes` of the data directory's file system."""
+    limit_use: tuple[LimitUse, ...] = ()
+    """The `name`, `used` and `maximum` of each limit that can fill up."""
 
 
 @frozen

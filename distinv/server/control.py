@@ -61,7 +61,7 @@ class Control:
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
         machine = self._permissions.machine  # A snapshot may have replaced the original machine.
         status = self._announcer.status(machine, number, digest)
-        return msgspec.structs.replace(status, disk=self.disk)
+        return msgspec.structs.replace(status, disk=self.disk, limit_use=machine.limit_use())
 
     def on_message(
         self, client: NodeId, message: Ping | StatusRequest | AdminRequest | KeyRequest, now: int

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from distinv.credentials import Claims
 from distinv.entry import Entry, Position
 from distinv.wire.batch import ClusterSettings, Revoked
+from distinv.wire.shared_limits import LimitUse
 
 
 class CommandResult(Protocol):
@@ -78,6 +79,10 @@ class Machine(Protocol):
 
         The same object is returned until another key is dropped.
         """
+        ...
+
+    def limit_use(self) -> tuple[LimitUse, ...]:
+        """Return the use of each limit that can fill up. This must be fast, and must not fail."""
         ...
 
     def session_name(self, session: int) -> str | None:

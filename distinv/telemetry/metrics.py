@@ -11,6 +11,7 @@ so they can report that it hangs.
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -146,6 +147,7 @@ class ServerMetrics(Collector):
         yield GaugeMetricFamily("distinv_healthy", "1 if /healthz succeeds.", healthy)
         if tick is not None:
             yield from _gauges(tick)
+            yield from _limit_gauges(tick)
             yield from _counters(tick.counters)
 
     def why_not_healthy(self) -> str:
@@ -259,6 +261,22 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
     for queue, length in tick.queues.items():
         queues.add_metric([queue], length)
     yield queues
+
+
+def _limit_gauges(tick: Tick) -> Iterator[Metric]:
+    used = GaugeMetricFamily("distinv_limit_used", "Current use of each limit.", labels=["limit"])
+    most = GaugeMetricFamily("distinv_limit_max", "Value of each limit.", labels=["limit"])
+    for each in tick.limit_use:
+        used.add_metric([each.name], each.used)
+        most.add_metric([each.name], each.maximum)
+    yield used
+    yield most
+    free = {each.name: max(0, each.maximum - each.used) for each in tick.limit_use}
+    yield GaugeMetricFamily(
+        "distinv_idempotency_keys_free",
+        "Number of further idempotency keys that the cluster accepts.",
+        free.get("keys_max", math.inf),
+    )
 
 
 def _counters(counters: Mapping[str, int]) -> Iterator[Metric]:

@@ -44,6 +44,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day at the current rate. Free up space."
+      - alert: DistinvLimitFillsUp
+        expr: count by (job, limit) (distinv_limit_used * 100 >= distinv_limit_max * 80)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has used at least 80% of {{ $labels.limit }}, and rejects commands when it is full. Run distinv doctor."
       - alert: DistinvAllDown
         expr: max by (job) (up{job=~"distinv.*"}) == 0
         for: 30s

@@ -20,6 +20,8 @@ HEALTHY = {
     "distinv_commit_stall_seconds": 0,
     "distinv_disk_free_bytes": 5 * GB,
     "distinv_disk_size_bytes": 100 * GB,
+    "distinv_limit_used": 79,
+    "distinv_limit_max": 100,
 }
 CASES = {
     "healthy": ({}, []),
@@ -33,6 +35,8 @@ CASES = {
         [],
     ),
     "disk is filling up": ({"distinv_disk_free_bytes": f"{5 * GB}-10000000"}, ["DiskFillsUp"]),
+    "a limit is nearly full": ({"distinv_limit_used": 80}, ["LimitFillsUp"]),
+    "a limit is zero": ({"distinv_limit_used": 0, "distinv_limit_max": 0}, ["LimitFillsUp"]),
 }
 
 
