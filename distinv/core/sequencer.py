@@ -162,8 +162,13 @@ class Sequencer(ABC):
         return True
 
     @property
+    def limits_agree(self) -> bool:
+        """Whether all servers that take part in the cluster have this server's shared limits."""
+        return True
+
+    @property
     def protocol_confirmed(self) -> bool:
-        """Whether every follower has reported its protocol version to the current leader.
+        """Whether every member has reported its protocol version to the current leader.
 
         If not, `cluster_protocol` may be out of date. Valid only while serving.
         """

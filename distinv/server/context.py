@@ -82,6 +82,8 @@ class LeadershipView(msgspec.Struct, frozen=True):
     protocol: int = PROTOCOL_VERSIONS[0]
     """The newest protocol version that all servers support. Valid only while serving."""
     holdouts: tuple[Holdout, ...] = ()
+    discovering: bool = False
+    """Whether `protocol` is held back only because this server may not know all servers yet."""
 
     def explain_protocol(self, what: str, needed: int) -> str | None:
         """Return an error message explaining why the cluster cannot use protocol `needed` yet.
@@ -94,6 +96,11 @@ class LeadershipView(msgspec.Struct, frozen=True):
             why = (
                 f"server {old[0].name} supports only protocol {old[0].protocol}; upgrade all "
                 "servers first"
+            )
+        elif self.discovering:
+            why = (
+                "this server has just connected to the shared log, and must first learn the "
+                "versions of the other servers; retry in 15 s"
             )
         elif any(each.reached for each in unknown):
             return None

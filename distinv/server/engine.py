@@ -32,7 +32,7 @@ from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
 from distinv.server.client_handler import CheckCommand, OlderClients
-from distinv.server.cluster_settings import SettingsProposer
+from distinv.server.cluster_settings import CLUSTER_SETTINGS_SINCE, SettingsProposer
 from distinv.server.context import Context, LeadershipView, Settings, plugin_random
 from distinv.server.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.effects import Effects
@@ -488,8 +488,9 @@ class Engine:
         address = None
         if leader is not None and leader != self.self_id:
             address = self.endpoint.address_of(leader)
-        protocol = node.cluster_protocol
-        settled = max(protocol, self.machine.cluster_settings.protocol) >= node.protocol
+        protocol, recorded = node.cluster_protocol, self.machine.cluster_settings.protocol
+        settled = max(protocol, recorded) >= node.protocol
+        discovering = CLUSTER_SETTINGS_SINCE <= recorded < protocol and not node.may_change_settings
         self.client_handler.view = LeadershipView(
             node.serving,
             getattr(node.role, "transferring", False),
@@ -497,8 +498,9 @@ class Engine:
             leader,
             address,
             node.log.dissolved is not None,
-            protocol,
+            recorded if discovering else protocol,
             () if settled else node.holdouts(),
+            discovering,
         )
 
     def _step(self, event: events.Event, now: int) -> None:
