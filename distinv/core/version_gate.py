@@ -65,8 +65,9 @@ class VersionGate:
 
     @property
     def confirmed(self) -> bool:
-        """Whether every follower has responded to this leader."""
-        return all(each.joined_empty is not None for _, each in self._leader.followers)
+        """Whether every member, including each expected learner, has responded to this leader."""
+        responded = all(each.joined_empty is not None for _, each in self._leader.followers)
+        return responded and not self._expected
 
     def holdouts(self) -> tuple[Holdout, ...]:
         """Return the members that keep `protocol` below this server's own version."""

@@ -12,8 +12,10 @@ from collections.abc import Callable
 
 from distinv._util.throttle import Throttle
 from distinv.config import Limits, Timing
+from distinv.core.events import NotAppended
 from distinv.core.sequencer import Sequencer
 from distinv.entry import NO_BALLOT, NodeId
+from distinv.server.admin import REVOCATIONS_SINCE
 from distinv.server.machine import Machine
 from distinv.wire.batch import KEY_DROPS_SINCE, ClusterSettings, KeyDrop, LogCommand, Revocation
 from distinv.wire.endpoint import Endpoint, Incoming
@@ -23,14 +25,14 @@ from distinv.wire.shared_limits import LIMITS_REPORTED_SINCE, differences, encod
 CLUSTER_SETTINGS_SINCE = 2
 """First protocol version that allows cluster settings in the log."""
 
+_COMMAND_SINCE: dict[type, int] = {Revocation: REVOCATIONS_SINCE, KeyDrop: KEY_DROPS_SINCE}
+"""Log commands that must follow the `ClusterSettings` of a certain protocol version."""
+
 
 class SettingsProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
         self._limits = limits
-        """This server's limits, encoded. They apply to the whole cluster, because `OtherLimits`
-        keeps out servers with different limits.
-        """
         self.forget()
 
     def forget(self) -> None:
@@ -50,25 +52,30 @@ class SettingsProposer:
         An unreachable member may have been downgraded since it last reported its protocol. The
         leader therefore relies on that report only if `needed` is true, which means that an
         operation is waiting for a newer protocol.
+
+        The gate may have closed since a command was accepted. A command that the resulting protocol
+        does not allow is reported as not appended, and its client retries.
         """
         node, present = self._node, machine.cluster_settings
-        may_change = present.protocol < CLUSTER_SETTINGS_SINCE or node.may_change_settings
-        kinds = {type(each) for each in commands}
+        first = present.protocol < CLUSTER_SETTINGS_SINCE
+        may_change = first or node.may_change_settings
+        required = max([_COMMAND_SINCE.get(type(each), 0) for each in commands], default=0)
         newest = node.cluster_protocol if may_change else 0
-        if not (needed or KeyDrop in kinds or node.protocol_confirmed):
-            newest = min(newest, CLUSTER_SETTINGS_SINCE if Revocation in kinds else 0)
+        if not (needed or node.protocol_confirmed):
+            newest = min(newest, required)
         protocol = max(present.protocol, newest)
-        if protocol < KEY_DROPS_SINCE:
-            # A key drop must follow the settings entry that allows it. The client will retry.
-            commands = [each for each in commands if not isinstance(each, KeyDrop)]
-        wanted = ClusterSettings(protocol, encode_limits(self._limits, protocol))
+        if protocol < required:
+            early = [each for each in commands if _COMMAND_SINCE.get(type(each), 0) > protocol]
+            node.emit(NotAppended(tuple(early), "no_leader"))
+            commands = [each for each in commands if each not in early]
         if not node.serving or protocol < CLUSTER_SETTINGS_SINCE:
             return commands
-        if wanted == present:
-            if protocol == node.protocol:  # This server supports nothing newer.
-                self.settled_in = node.leader_ballot
-            return commands
-        if not may_change or (node.leader_ballot, wanted) == self._proposed:
+        wanted = ClusterSettings(protocol, encode_limits(self._limits, protocol))
+        if wanted == present and protocol == node.protocol:  # This server supports nothing newer.
+            self.settled_in = node.leader_ballot
+        if not (first or node.limits_agree):
+            wanted = ClusterSettings(protocol, present.limits)
+        if wanted == present or not may_change or (node.leader_ballot, wanted) == self._proposed:
             return commands
         self._proposed = node.leader_ballot, wanted
         return [wanted, *commands]

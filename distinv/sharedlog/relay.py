@@ -121,7 +121,7 @@ class Relay(Sequencer):
             self.server_name,
             (),
             *startup.speaks,
-            encode_limits(limits),
+            encode_limits(limits, self.protocol),
             settings.advertised,
         )
         self._addresses_at = now
@@ -206,15 +206,13 @@ class Relay(Sequencer):
 
     @property
     def may_change_settings(self) -> bool:
-        """Whether this relay may change the cluster settings.
+        """Whether this relay has had time to discover all other servers."""
+        since = self._working_since
+        return since is not None and self.now - since >= self.members.silence_us
 
-        The relay must have had time to discover all other servers, and their limits must match its
-        own.
-        """
-        since, others = self._working_since, self.members.alive(self.time_us)
-        if since is None or self.now - since < self.members.silence_us:
-            return False
-        return all(each.limits == self._sender.limits for each in others)
+    @property
+    def limits_agree(self) -> bool:
+        return all(each.limits == self._sender.limits for each in self.members.alive(self.time_us))
 
     def announced(self, heard_at: Callable[[NodeId], Address | None]) -> list[ServerInfo]:
         time_us, found = self.time_us, []

@@ -46,7 +46,11 @@ class Leader:
     protocol: int = 2
     leader_ballot: Ballot = BALLOT
     may_change_settings: bool = True
+    limits_agree: bool = True
     protocol_confirmed: bool = True
+
+    def emit(self, effect: object) -> None:
+        pass
 
 
 @define

@@ -233,3 +233,89 @@ def test_old_operation_does_not_enable_a_protocol_that_a_voter_may_lack() -> Non
     successor.wake()
     cluster.until(lambda: "till-7" in successor.engine.machine.revoked)
     assert agreed(cluster) == NEWEST - 1
+
+
+def old_operation(cluster: VirtualCluster) -> None:
+    assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
+
+
+def upgraded(servers: int = 3) -> VirtualCluster:
+    """Return a cluster that has had no command since its rolling upgrade."""
+    cluster = VirtualCluster(servers, late=servers)
+    for protocol in (NEWEST - 1, NEWEST):
+        for server in cluster.servers:
+            restart(cluster, server, protocol)
+            cluster.run(1_000 * MS)
+        if protocol < NEWEST:
+            old_operation(cluster)
+    cluster.run(2 * cluster.timing.beacon_us)
+    assert agreed(cluster) == NEWEST - 1
+    return cluster
+
+
+def hand_over(cluster: VirtualCluster) -> None:
+    leader, successor = cluster.leader, follower(cluster)
+    leader.engine.transfer(successor.id, cluster.now)
+    leader.wake()
+    cluster.until(lambda: successor.serves)
+    cluster.run(1_000 * MS)
+
+
+def test_old_operation_does_not_enable_a_protocol_that_an_expected_learner_may_lack() -> None:
+    cluster = upgraded(4)
+    learner = cluster.servers[3]
+    cluster.isolate(learner)
+    restart(cluster, learner, NEWEST - 1)
+    hand_over(cluster)
+    old_operation(cluster)
+    assert agreed(cluster) == NEWEST - 1
+
+
+@pytest.mark.parametrize("new_leader", [False, True])
+@pytest.mark.parametrize("last_reported", [NEWEST - 1, NEWEST])
+def test_learner_that_is_gone_does_not_keep_the_old_protocol(
+    last_reported: int, new_leader: bool
+) -> None:
+    cluster = upgraded(4)
+    restart(cluster, cluster.servers[3], last_reported)
+    cluster.run(1_000 * MS)
+    cluster.servers[3].crash()
+    if new_leader:
+        hand_over(cluster)
+    cluster.run(cluster.timing.link_idle_us + 1_000 * MS)
+    old_operation(cluster)
+    assert agreed(cluster) == NEWEST
+
+
+@pytest.mark.parametrize("leader_first", [False, True])
+def test_busy_cluster_enables_the_new_protocol_after_a_rolling_upgrade(leader_first: bool) -> None:
+    cluster = VirtualCluster(4, late=4)
+    for server in cluster.servers:
+        restart(cluster, server, NEWEST - 1)
+    cluster.run(1_000 * MS)
+    old_operation(cluster)
+    for server in sorted(cluster.servers, key=lambda each: each.serves != leader_first):
+        assert agreed(cluster) == NEWEST - 1
+        restart(cluster, server)
+        for _ in range(5):
+            old_operation(cluster)
+            cluster.run(300 * MS)
+    assert agreed(cluster) == NEWEST
+
+
+def test_revocation_is_logged_only_after_its_protocol_is_enabled() -> None:
+    """A learner closes the version gate in the same turn in which the request arrives."""
+    cluster = settled()
+    leader = cluster.leader
+    engine, revoke = leader.engine, AdminRequest(number=1, what="revoke", server=0, name="till-7")
+    engine.on_own_request(revoke, cluster.now)
+    engine._step(events.Received(NodeId(99), Join("s9")), cluster.now)
+    leader.wake()
+    cluster.run(1_000 * MS)
+    assert (agreed(cluster), list(leader.machine.revoked)) == (1, [])
+    assert not engine.client_handler.permissions.revoking
+    cluster.run(cluster.timing.link_idle_us)
+    engine.on_own_request(revoke, cluster.now)
+    leader.wake()
+    cluster.until(lambda: "till-7" in leader.machine.revoked)
+    assert agreed(cluster) == NEWEST

@@ -1,0 +1,105 @@
+"""A cluster on a shared log switches to protocol 3 once every running server supports it."""
+
+from contextlib import asynccontextmanager
+from functools import partial
+
+import anyio
+import pytest
+from attrs import evolve
+from test_shared_log_servers import client_at
+
+from distinv import VersionMismatch
+from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3
+from distinv.inventory.protocol import commands
+from distinv.runtime import driver
+from distinv.server import cluster_keys
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing.cluster import quick
+from distinv.wire.batch import ClusterSettings
+from distinv.wire.endpoint import Endpoint
+from distinv.wire.shared_limits import encode_limits
+
+pytestmark = pytest.mark.anyio
+
+DISCOVERY_S = 3 * quick().timing.beacon_us / 1_000_000 + 1
+"""Time after which a new relay knows all other servers."""
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@asynccontextmanager
+async def old_shop():
+    """Yield two relays of protocol 2 and a client. A relay that restarts supports protocol 3."""
+    service = MemoryLogService(lambda: driver.calendar_us())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cluster_keys, "Endpoint", partial(Endpoint, speaks=(1, 2)))
+        async with MemoryCluster(2, log=service.open) as cluster, cluster.client() as client:
+            patch.undo()
+            await client.put_location("shelf")
+            assert await settings_of(cluster) == ClusterSettings(2)
+            yield cluster, client
+
+
+async def upgrade(cluster, number, **limits):
+    cluster._config = evolve(quick(), limits=evolve(quick().limits, **limits))
+    await cluster.restart(cluster.servers[number])
+
+
+async def put_location_at(cluster, number, sellable):
+    async with client_at(cluster, number) as client:
+        await client.put_location("yard", sellable=sellable)
+
+
+async def settings_of(cluster):
+    await cluster.converged()
+    return cluster.servers[0].cluster._engine.machine.cluster_settings
+
+
+async def test_old_operation_enables_the_new_protocol_after_a_rolling_upgrade():
+    async with old_shop() as (cluster, client):
+        for number, protocol in enumerate((2, 3)):
+            await upgrade(cluster, number)
+            await anyio.sleep(DISCOVERY_S)
+            await client.put_location("shelf")
+            assert await settings_of(cluster) == ClusterSettings(protocol)
+
+
+async def test_new_relay_says_why_a_new_operation_must_wait(monkeypatch):
+    monkeypatch.setitem(commands.OPERATION_SINCE, commands.PutItem, 3)
+    async with old_shop() as (cluster, _):
+        for number in range(2):
+            await upgrade(cluster, number)
+        async with cluster.client() as client:
+            with pytest.raises(VersionMismatch, match="must first learn the versions"):
+                await client.put_item("mug")
+            await anyio.sleep(DISCOVERY_S)
+            await client.put_item("mug")
+
+
+@pytest.mark.parametrize("upgraded", [1, 2])
+async def test_new_relay_creates_a_location_before_it_knows_the_other_servers(upgraded):
+    async with old_shop() as (cluster, _):
+        for number in range(upgraded):
+            await upgrade(cluster, number)
+        await put_location_at(cluster, 0, sellable=None)
+        assert await settings_of(cluster) == ClusterSettings(2)
+
+
+@pytest.mark.parametrize("sellable", [True, None], ids=["old operation", "new operation"])
+@pytest.mark.parametrize("limits", [{"quantity_max": 5}, {"keys_max": KEYS_MAX_BEFORE_PROTOCOL_3}])
+async def test_new_protocol_keeps_the_recorded_limits_while_the_relays_disagree(limits, sellable):
+    async with old_shop() as (cluster, client):
+        await upgrade(cluster, 0, **limits)
+        await upgrade(cluster, 1)
+        await anyio.sleep(DISCOVERY_S)
+        for number in range(2):
+            await put_location_at(cluster, number, sellable)
+            assert await settings_of(cluster) == ClusterSettings(3)
+        await upgrade(cluster, 1, **limits)
+        await anyio.sleep(DISCOVERY_S)
+        await client.put_location("shelf")
+        assert (await settings_of(cluster)).limits == encode_limits(cluster._config.limits, 3)
