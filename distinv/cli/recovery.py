@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from distinv.cli.options import Commands, add_json, run_on
 from distinv.cli.output import say, show_lines
+from distinv.cli.progress import showing_progress
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -122,7 +124,7 @@ def _path(text: str) -> Path:
 def _back_up(options: argparse.Namespace) -> int:
     from distinv.runtime.backup import back_up
 
-    return _report(options, back_up(options.data, options.file), "backed up")
+    return _run(options, lambda: back_up(options.data, options.file), "backed up")
 
 
 def _restore(options: argparse.Namespace) -> int:
@@ -133,9 +135,9 @@ def _restore(options: argparse.Namespace) -> int:
         raise ConfigError("exactly one of --data DIR and --log URL is required")
     how = {"cluster_name": options.cluster, "keep_numbers": options.keep_numbers}
     if options.log is None:
-        return _report(options, restore(options.file, options.data, **how), "restored")
-    found = run_on("asyncio", lambda: restore_to_log(options.file, options.log, **how))
-    return _report(options, found, "created a shared log for")
+        return _run(options, lambda: restore(options.file, options.data, **how), "restored")
+    create = partial(restore_to_log, options.file, options.log, **how)
+    return _run(options, lambda: run_on("asyncio", create), "created a shared log for")
 
 
 def _recover(options: argparse.Namespace) -> int:
@@ -159,9 +161,15 @@ def _recover(options: argparse.Namespace) -> int:
             "--force must match the cluster name"
         )
     if options.log is not None:
-        found = run_on("asyncio", lambda: recover_to_log(options.data, options.log))
-        return _report(options, found, "created a shared log for")
-    return _report(options, recover(options.data), "recovered")
+        create = partial(recover_to_log, options.data, options.log)
+        return _run(options, lambda: run_on("asyncio", create), "created a shared log for")
+    return _run(options, lambda: recover(options.data), "recovered")
+
+
+def _run(options: argparse.Namespace, operation: Callable[[], BackupInfo], done: str) -> int:
+    with showing_progress():
+        found = operation()
+    return _report(options, found, done)
 
 
 def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:

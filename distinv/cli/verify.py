@@ -10,6 +10,7 @@ from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_json, run_on
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, REJECTED
+from distinv.cli.progress import showing_progress
 
 _SHOWN = 20
 
@@ -40,7 +41,8 @@ def add_to(commands: Commands) -> None:
 def _verify(options: argparse.Namespace) -> int:
     from distinv.runtime.verification import compare_with_log, verify
 
-    found = verify(options.data)
+    with showing_progress():
+        found = verify(options.data)
     of_log = ""
     if options.log is not None and not found.problems:
         of_log = run_on("asyncio", lambda: compare_with_log(found.path, options.log))

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from attrs import frozen
 
+from distinv._util.progress import tracked
 from distinv.entry import Entry, EntryKind, VoterSet, decode_voters, follows
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
@@ -43,7 +44,7 @@ class Backlog:
             missing = [entry for entry in self.entries if entry.index > machine.position.index]
             if not follows(machine.position, missing):
                 raise StorageError("the store was replaced while it was being copied; try again")
-            for entry in missing:
+            for entry in tracked("applying the journal", missing, lambda: len(missing)):
                 machine.apply(entry, build_results=False)
 
 

@@ -11,27 +11,24 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
 import sqlite3
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from attrs import evolve
 
+from distinv._util.progress import report
+from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, StorageError
-from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.schema import check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
-from distinv.inventory.protocol.rules import LIMITS
 from distinv.runtime.backlog import read_backlog
 from distinv.runtime.ownership import give
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.restore import (
     BackupInfo,
     create_data_dir,
+    first_problem,
     keep_owner,
     not_mounted,
     read_with,
@@ -80,13 +77,14 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
         backlog = read_backlog(data_dir)
         if not backlog.entries and read_with(store, read_state).voters is None:
             raise StorageError(f"{store} is still empty; try again in a moment")
-        with _temp_dir_next_to(path) as folder:
+        with scratch_dir(parent) as folder:
             copy = folder / "backup"
             _copy(store, copy)
             try:
                 backlog.apply_to(copy)
             finally:  # If applying failed, the likely cause is damage, so report that.
                 read_with(copy, lambda database: _check_backup(database, store))
+            report("writing to disk")
             sync_file(copy)
             info = summarize(copy)
             _publish(copy, path)
@@ -122,8 +120,9 @@ def _is_unchanged(store: Path, inode: int) -> bool:
 def _check_backup(database: sqlite3.Connection, store: Path) -> None:
     """Raise StorageError if the copy is too damaged to be restored."""
     try:
+        report("checking the file")
         check_copy(database, str(store))
-        problem = next(untrusted_problems(database, read_state(database), LIMITS), None)
+        problem = first_problem(database)
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         problem = str(error)
     if problem is not None:
@@ -146,16 +145,6 @@ def _publish(made: Path, path: Path) -> None:
         if os.path.lexists(path):
             raise ConfigError(f"{path} already exists; choose another file name") from None
         made.rename(path)
-
-
-@contextmanager
-def _temp_dir_next_to(path: Path) -> Iterator[Path]:
-    """Create a private temporary directory next to `path`."""
-    folder = Path(tempfile.mkdtemp(prefix=f".{path.name[:100]}.", dir=path.absolute().parent))
-    try:
-        yield folder
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
 
 
 def restore(
@@ -187,7 +176,7 @@ def restore(
         if missing := [parent for parent in data_dir.parents if not parent.exists()]:
             Files().make_directory(data_dir.parent)
             give(missing[-1], like=missing[-1].parent)
-        with _temp_dir_next_to(data_dir) as folder:
+        with scratch_dir(data_dir.parent) as folder:
             info = create_data_dir(
                 path, folder / "made", data_dir.name, cluster_name, keep_numbers=keep_numbers
             )

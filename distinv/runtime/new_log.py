@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import aclosing, closing
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import anyio.to_thread
 from attrs import evolve
 
 from distinv._util.entropy import random_id
+from distinv._util.progress import report
+from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.inventory.database.snapshot import Snapshot, write_snapshot
 from distinv.plugins.manager import Plugins
@@ -58,9 +59,9 @@ async def restore_to_log(
     async with aclosing(await chosen.open()) as opened:
         if await opened.get(records.HEADER) is not None:
             raise taken
-        with TemporaryDirectory(prefix="distinv-") as folder:
+        with scratch_dir() as folder:
             snapshot, info = await anyio.to_thread.run_sync(
-                _prepare, path, Path(folder), header, keep_numbers
+                _prepare, path, folder, header, keep_numbers
             )
             with closing(snapshot):
                 if not await _begin(opened, header, snapshot):
@@ -72,8 +73,8 @@ async def recover_to_log(
     data_dir: Path, log: str | LogFactory, *, plugins: Iterable[object] = ()
 ) -> BackupInfo:
     """Create the shared log `log` from a stopped server's store and journal."""
-    with TemporaryDirectory(prefix="distinv-") as folder:
-        store = await anyio.to_thread.run_sync(copy_everything, data_dir, Path(folder))
+    with scratch_dir() as folder:
+        store = await anyio.to_thread.run_sync(copy_everything, data_dir, folder)
         return evolve(await restore_to_log(store, log, plugins=plugins), path=data_dir)
 
 
@@ -89,7 +90,12 @@ def _prepare(
 
 async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> bool:
     """Upload the snapshot and the header. Return False if another process created the log first."""
-    upload = snapshots.Upload(log, snapshot.head, snapshot.read, VALUE_BYTES_MAX)
+
+    def read(offset: int, size: int) -> bytes:
+        report("uploading", offset, snapshot.size_bytes)
+        return snapshot.read(offset, size)
+
+    upload = snapshots.Upload(log, snapshot.head, read, VALUE_BYTES_MAX)
     while not upload.is_complete:
         await upload.put_chunk()
     if not await upload.publish():

@@ -1,7 +1,7 @@
 """Recover a cluster from one server after a majority of the servers is permanently lost.
 
-The new data directory is built in a folder next to the old one, and two renames then swap them. The
-swap is not atomic, so the new directory is first synced and given a name that marks it as complete.
+The new data directory is built next to the old one, and two renames then swap them. The swap is not
+atomic, so the new directory is first synced and moved to a folder that outlives this process.
 An interrupted swap can be resumed, and the server does not start until it is finished.
 """
 
@@ -15,6 +15,8 @@ from pathlib import Path
 
 from attrs import evolve
 
+from distinv._util.progress import report, tracked
+from distinv._util.scratch import scratch_dir
 from distinv.config import Limits
 from distinv.entry import Ballot, Position
 from distinv.errors import ConfigError, CorruptLog, StorageError
@@ -43,7 +45,7 @@ from distinv.storage.scan import scan
 from distinv.storage.segments import segment_numbers, segment_path
 
 _WHOLE = "whole"
-"""The rebuilt data directory gets this name after it has been fully written and synced."""
+"""Name of the rebuilt data directory in the folder, which it enters fully written and synced."""
 _JOURNAL = "journal"
 _NEEDED = (STORE_FILE, f"{STORE_FILE}-wal", HEAD_FILE)
 """Files that recovery needs besides the journal. Archives and outgoing snapshots are not needed."""
@@ -219,29 +221,27 @@ def _prepare(data_dir: Path, folder: Path) -> None:
     if folder.exists():
         # The folder is left over from an interrupted attempt. The old directory is still in place.
         shutil.rmtree(folder)
-    folder.mkdir(0o700)
-    copy, made = folder / "copy", folder / "made"
-    try:
-        _copy_needed(data_dir, copy)
-        _apply_everything(copy, data_dir)
-        create_data_dir(copy / STORE_FILE, made, data_dir.name)
+    with scratch_dir(data_dir.parent) as scratch:
+        copy, staged = scratch / "copy", scratch / "staged"
+        made = staged / _WHOLE
+        staged.mkdir(0o700)
+        try:
+            _copy_needed(data_dir, copy)
+            _apply_everything(copy, data_dir)
+            create_data_dir(copy / STORE_FILE, made, data_dir.name)
+        except StorageError as error:
+            # Name the original directory, because the user does not know about the copy.
+            message = str(error).replace(str(copy), str(data_dir))
+            raise type(error)(message) from error.__cause__
         shutil.rmtree(copy)
         # Without the keyring, the server would accept a dropped key again.
         if (data_dir / KEYRING_FILE).exists():
             shutil.copy2(data_dir / KEYRING_FILE, made / KEYRING_FILE)
         keep_owner(data_dir, made)
         # The server's user must be able to detect an interrupted recovery.
-        give(folder, like=data_dir)
-    except StorageError as error:
-        shutil.rmtree(folder, ignore_errors=True)
-        # Name the original directory in the message, because the user does not know about the copy.
-        message = str(error).replace(str(copy), str(data_dir))
-        raise type(error)(message) from error.__cause__
-    except Exception:
-        shutil.rmtree(folder, ignore_errors=True)
-        raise
-    made.rename(folder / _WHOLE)
-    sync_directory(folder)
+        give(staged, like=data_dir)
+        sync_directory(staged)
+        staged.rename(folder)
     sync_directory(folder.parent)
 
 
@@ -260,6 +260,7 @@ def copy_everything(data_dir: Path, folder: Path) -> Path:
 def _copy_needed(data_dir: Path, copy: Path) -> None:
     old, new = data_dir / _JOURNAL, copy / _JOURNAL
     new.mkdir(parents=True)
+    report("copying the data directory")
     for number in segment_numbers(Files(), old):
         shutil.copyfile(segment_path(old, number), segment_path(new, number))
     for name in _NEEDED:
@@ -278,5 +279,6 @@ def _apply_everything(copy: Path, data_dir: Path) -> None:
             except StorageError as error:
                 raise StorageError(f"{error} {_advice(data_dir)}") from error
             base = 0 if recovered.base is None else recovered.base.position.index
-            for entry in recovered.entries[machine.position.index - base :]:
+            missing = recovered.entries[machine.position.index - base :]
+            for entry in tracked("applying the journal", missing, lambda: len(missing)):
                 machine.apply(entry)

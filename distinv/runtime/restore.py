@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import sqlite3
 import stat
 import time
@@ -15,14 +14,17 @@ from typing import TypeVar
 from attrs import frozen
 
 from distinv._util.entropy import random_id
+from distinv._util.progress import report
 from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import StoreState, check_copy, read_state
 from distinv.inventory.database.snapshot import write_snapshot
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.digest import stock_digest
 from distinv.runtime.archive import is_unfinished
 from distinv.runtime.snapshots import STORE_FILE
@@ -31,6 +33,8 @@ from distinv.storage.failures import DISK_FULL
 from distinv.storage.journal import journal_storage
 
 T = TypeVar("T")
+
+_COPY_BYTES = 1 << 20
 
 
 @frozen
@@ -182,21 +186,35 @@ def copy_for_cluster(
 ) -> tuple[Position, int]:
     """Copy and check a store, assign it to a new cluster, and return its position and time."""
     _copy_store(store, target)
+    problem = read_with(target, first_problem)
+    if problem is not None:
+        raise StorageError(f"{store} is damaged: {problem}")
+    report("creating the cluster")
     with closing(StateMachine(str(target))) as machine:
-        problem = next(iter(machine.problems()), None)
-        if problem is not None:
-            raise StorageError(f"{store} is damaged: {problem}")
         if machine.voters is not None and not keep_numbers:
             machine.skip_numbers(time.time_ns() // 1_000)
         machine.begin_cluster(voters)
         return machine.position, machine.time_us
 
 
+def first_problem(database: sqlite3.Connection) -> str | None:
+    """Describe the first inconsistency in a store that has passed `check_copy`, if there is one."""
+    try:
+        return next(untrusted_problems(database, read_state(database), LIMITS), None)
+    except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
+        return str(error)
+
+
 def _copy_store(store: Path, target: Path) -> None:
     if Path(f"{store}-wal").exists():
         with closing(write_snapshot(str(store), target)):
             return
-    shutil.copyfile(store, target)
+    with store.open("rb") as source, target.open("wb") as copy:
+        size = os.fstat(source.fileno()).st_size
+        while chunk := source.read(_COPY_BYTES):
+            copy.write(chunk)
+            report("copying the store", source.tell(), size)
+    report("writing to disk")
     sync_file(target)
 
 
@@ -223,6 +241,7 @@ def keep_owner(old: Path, made: Path) -> None:
 
 def state_of(store: Path) -> StoreState:
     def read(database: sqlite3.Connection) -> StoreState:
+        report("checking the file")
         check_copy(database, str(store))
         return read_state(database)
 

@@ -6,10 +6,11 @@ import sqlite3
 from contextlib import aclosing
 from itertools import islice
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from attrs import evolve, frozen
 
+from distinv._util.progress import report
+from distinv._util.scratch import remove_abandoned, scratch_dir
 from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.check import untrusted_problems
@@ -62,6 +63,7 @@ def verify(path: Path) -> Verified:
         ConfigError: There is no store at `path`.
         StorageError: The store cannot be opened. This does not imply that it is damaged.
     """
+    remove_abandoned()  # This run may need no copy of its own.
     with reporting_os_errors(path):
         if path.is_file():
             return _verified(path)
@@ -76,8 +78,8 @@ def verify(path: Path) -> Verified:
         return found
     if backlog.entries:
         try:
-            with TemporaryDirectory(prefix="distinv-") as folder:
-                copy = Path(folder, STORE_FILE)
+            with scratch_dir() as folder:
+                copy = folder / STORE_FILE
                 copy_store(store, copy)
                 backlog.apply_to(copy)
                 found = evolve(_verified(copy), path=store)
@@ -99,6 +101,7 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
     found: list[str] = []
     state, rows = None, 0
     try:
+        report("checking the file")
         check_copy(database, str(store))
         state = read_state(database)
         rows = sum(1 for _ in LedgerReader(database).rows())

@@ -6,7 +6,7 @@ import errno
 import os
 import shutil
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,7 @@ import pytest
 from cluster_kit import MemoryCluster, running
 
 from distinv.errors import ConfigError, StorageError
-from distinv.inventory.database import snapshot
+from distinv.inventory.database import check, snapshot
 from distinv.runtime import backup as module
 from distinv.runtime.backup import back_up, restore
 from distinv.runtime.recovery import inspect, recover
@@ -213,7 +213,7 @@ def test_full_disk_error_names_the_copy_destination(
         raise OSError(errno.ENOSPC, "No space left on device", str(source), None, str(target))
 
     monkeypatch.setattr(shutil, "copyfile", full)
-    with pytest.raises(StorageError, match=r"recovering/copy/.*: the disk is full \(No space"):
+    with pytest.raises(StorageError, match=r"scratch-\w+/copy/.*: the disk is full \(No space"):
         recover(node)
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
@@ -286,6 +286,20 @@ def test_backup_fails_on_an_inconsistent_ledger(node: Path, tmp_path: Path) -> N
     with pytest.raises(StorageError, match="is damaged and cannot be backed up"):
         back_up(node, tmp_path / "backup")
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
+
+
+def test_restore_stops_at_the_first_problem(
+    node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A list of all problems could be as long as the history, and fill the memory."""
+
+    def problems(*arguments: Any) -> Iterator[str]:
+        yield "the first problem"
+        raise Stop
+
+    monkeypatch.setattr(check, "_level_problems", problems)
+    with pytest.raises(StorageError, match="is damaged: the first problem"):
+        restore(node / "store.sqlite3", tmp_path / "new")
 
 
 def test_damaged_store_error_names_the_original_path(node: Path, tmp_path: Path) -> None:

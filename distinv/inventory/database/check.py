@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Any
 
 import msgspec
 
+from distinv._util.progress import report, tracked
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable
 from distinv.errors import StorageError
@@ -94,6 +96,7 @@ def copy_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[s
 
 def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
     """Check column types, which SQLite does not enforce, and that no counter can overflow."""
+    report("checking the tables")
     forgotten_to = state.keys_forgotten_to or 0
     indexed_after = state.indexed_after or 0
     numbers = (state.index, state.seq, state.keys, state.voters_index, forgotten_to, indexed_after)
@@ -330,9 +333,11 @@ def _digest_problems(database: sqlite3.Connection, digest_sum: int) -> Iterator[
         ("session", "sessions"),
         *((name, name) for name in ("reservations", "counts", "thresholds", "reversals")),
     )
-    total = 0
-    for label, table in tables:
-        for row in database.execute(f"SELECT '{label}', * FROM {table}"):
-            total += contribution_of(row)
+    rows = chain.from_iterable(
+        database.execute(f"SELECT '{label}', * FROM {table}") for label, table in tables
+    )
+    count = "SELECT " + " + ".join(f"(SELECT count(*) FROM {table})" for _, table in tables)
+    rows_read = tracked("checking the digest", rows, lambda: database.execute(count).fetchone()[0])
+    total = sum(map(contribution_of, rows_read))
     if total % DIGEST_MODULUS != digest_sum:
         yield "the state digest does not match the rows"

@@ -5,7 +5,9 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator
 
+from distinv._util.progress import tracked
 from distinv.config import Limits
+from distinv.inventory.database.replay import tracked_records
 from distinv.inventory.database.schema import StoreState
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.keys import keys_forgotten_to
@@ -21,13 +23,13 @@ def index_problems(
     yield from _key_table_problems(database, ledger, state)
     indexed_after = state.seq if state.indexed_after is None else state.indexed_after
     forgotten_to = keys_forgotten_to(database, state)
-    for record in ledger.records(last=indexed_after):
+    for record in tracked_records("checking the references", database, last=indexed_after):
         yield from _table_problems(database, record, forgotten_to)
     if state.indexed_after is None:
         return
     index = LedgerIndex(database, indexed_after)
     expired_us = max(state.keys_expired_us, state.time_us - limits.keys_kept_us)
-    for record in ledger.records(indexed_after + 1):
+    for record in tracked_records("checking the indexes", database, indexed_after + 1):
         use, seq = key_use(record), record.seq
         if use is not None and record.time_us > expired_us and not _has(index.keys, use.key, seq):
             yield f"key {use.key!r} of seq {seq} is missing from the key index"
@@ -44,7 +46,7 @@ def _key_table_problems(
 ) -> Iterator[str]:
     """Check that each row of the key table matches its ledger record."""
     rows = database.execute("SELECT key, seq, time_us, hash FROM keys ORDER BY seq")
-    for key, seq, time_us, digest in rows:
+    for key, seq, time_us, digest in tracked("checking the keys", rows, lambda: state.keys):
         record = ledger.record(seq)
         if record is None:
             yield f"key {key!r} refers to seq {seq}, which is not in the ledger"

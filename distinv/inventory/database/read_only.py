@@ -14,9 +14,10 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TypeAlias, TypeVar
 
+from distinv._util.progress import report
+from distinv._util.scratch import scratch_dir
 from distinv.errors import StorageError
 from distinv.inventory.database.schema import open_reader
 
@@ -83,7 +84,8 @@ def _opened(store: Path, has_log: bool) -> Iterator[sqlite3.Connection]:
             with suppress(StorageError):
                 database = _open(store)
         if database is None:
-            folder = Path(stack.enter_context(TemporaryDirectory(prefix="distinv-")))
+            folder = stack.enter_context(scratch_dir())
+            report("copying the store")
             for suffix in ("", "-wal"):
                 shutil.copyfile(f"{store}{suffix}", folder / f"store{suffix}")
             database = _open(store if _is_in_use(store) else folder / "store")

@@ -11,13 +11,14 @@ from __future__ import annotations
 
 import sqlite3
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from heapq import merge
 from typing import NamedTuple, TypeAlias
 
 import msgspec
 from attrs import Factory, define
 
+from distinv._util.progress import tracked
 from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
     SIGNALS,
@@ -37,7 +38,7 @@ from distinv.inventory.protocol.outcomes import (
     State,
     ThresholdRow,
 )
-from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.ledger_blocks import FIRST_SEQ, LAST_SEQ, LedgerReader
 
 Key = tuple[str, str]
 
@@ -209,9 +210,20 @@ def _name(key: Key) -> str:
     return f"{key[0]!r} at {key[1]!r}"
 
 
+def tracked_records(
+    phase: str, database: sqlite3.Connection, first: int = FIRST_SEQ, last: int = LAST_SEQ
+) -> Iterable[Record]:
+    """Iterate over the records from seq `first` to `last`, and report progress."""
+    ledger = LedgerReader(database)
+    # Seqs are no measure of progress, because they jump after a restore.
+    return tracked(
+        phase, ledger.records(first, last), lambda: sum(1 for _ in ledger.rows(first, last))
+    )
+
+
 def _records(database: sqlite3.Connection) -> Iterator[tuple[Record, int]]:
     """Yield (record, number) pairs in order. The number is positive only for expiry rows."""
-    commands = ((record, 0) for record in LedgerReader(database).records())
+    commands = ((record, 0) for record in tracked_records("replaying the ledger", database))
     rows = database.execute("SELECT seq, number, time_us, body FROM expiries ORDER BY seq, number")
     expiries = (
         (Record(seq, time_us, "", decode_effects(seq, body)), number)

@@ -17,9 +17,10 @@ import time
 from contextlib import closing
 from hashlib import blake2b
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Protocol
 
+from distinv._util.progress import report
+from distinv._util.scratch import scratch_dir
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError
 from distinv.inventory.database.check import copy_problems
@@ -170,7 +171,8 @@ def _copy(store: str, path: Path) -> None:
 
 
 def _pause(status: int, remaining: int, total: int) -> None:
-    """Pause between two steps of a copy."""
+    """Report progress and pause between two steps of a copy."""
+    report("copying the store", total - remaining, total)
     time.sleep(_PAUSE_S)
 
 
@@ -264,8 +266,8 @@ def serialize(database: sqlite3.Connection) -> bytes:
     """Return the file image of an in-memory database. Raises sqlite3.Error or OSError."""
     if _CAN_SERIALIZE:
         return database.serialize()
-    with TemporaryDirectory(prefix="distinv-") as folder:
-        path = Path(folder, "image")
+    with scratch_dir() as folder:
+        path = folder / "image"
         with closing(sqlite3.connect(path)) as file:
             database.backup(file)
         return path.read_bytes()
@@ -275,8 +277,8 @@ def _deserialize(database: sqlite3.Connection, data: bytes) -> None:
     if _CAN_SERIALIZE:
         database.deserialize(data)
         return
-    with TemporaryDirectory(prefix="distinv-") as folder:
-        path = Path(folder, "image")
+    with scratch_dir() as folder:
+        path = folder / "image"
         path.write_bytes(data)
         with closing(open_reader(str(path), immutable=True)) as file:
             file.backup(database)
