@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import sys
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
 from distinv.cli.mapping import add_mapping, columns_of, save_mapping
 from distinv.cli.options import Commands, add_client, add_partitions, with_client
-from distinv.cli.output import print_json, print_table, sanitize, say, show_lines
+from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, REJECTED
+from distinv.cli.progress import progress_bar
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -144,7 +144,8 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
     restarts = arguments["kind"] == "set" and options.import_id is None
     if not options.dry_run:
         options.cut_short = _CUT_SHORT_SET if restarts else _CUT_SHORT
-    with _bar(f"importing {options.file}") as progress:
+    with progress_bar(counts=True) as show:
+        progress = None if show is None else partial(show, f"importing {options.file}")
         report: ImportReport = with_client(
             options,
             lambda client: client.import_file(
@@ -235,31 +236,6 @@ def _summary(report: ImportReport, *, restarts: bool = False) -> str:
     return (
         f"{summary}; the import stopped. To resume it, import the unchanged file with --skip-errors"
     )
-
-
-@contextmanager
-def _bar(title: str) -> Iterator[Callable[[int, int], object] | None]:
-    """Yield a callback that updates a progress bar, or None without a terminal or rich."""
-    if not sys.stderr.isatty():
-        yield None
-        return
-    try:
-        from rich.console import Console
-        from rich.progress import (
-            BarColumn,
-            MofNCompleteColumn,
-            Progress,
-            TextColumn,
-            TimeRemainingColumn,
-        )
-    except ImportError:
-        yield None
-        return
-    text = TextColumn("{task.description}", markup=False)
-    columns = (text, BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
-    with Progress(*columns, console=Console(stderr=True), transient=True) as bar:
-        task = bar.add_task(sanitize(title, sys.stderr), total=None)
-        yield lambda done, lines: bar.update(task, completed=done, total=lines)
 
 
 # --- export -----------------------------------------------------------------------------------
