@@ -20,7 +20,12 @@ from distinv.server.machine import Machine
 from distinv.wire.batch import KEY_DROPS_SINCE, ClusterSettings, KeyDrop, LogCommand, Revocation
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
-from distinv.wire.shared_limits import LIMITS_REPORTED_SINCE, differences, encode_limits
+from distinv.wire.shared_limits import (
+    LIMITS_REPORTED_SINCE,
+    differences,
+    encode_limits,
+    limits_to_log,
+)
 
 CLUSTER_SETTINGS_SINCE = 2
 """First protocol version that allows cluster settings in the log."""
@@ -70,7 +75,7 @@ class SettingsProposer:
             commands = [each for each in commands if each not in early]
         if not node.serving or protocol < CLUSTER_SETTINGS_SINCE:
             return commands
-        wanted = ClusterSettings(protocol, encode_limits(self._limits, protocol))
+        wanted = ClusterSettings(protocol, limits_to_log(self._limits, protocol, present.limits))
         if wanted == present and protocol == node.protocol:  # This server supports nothing newer.
             self.settled_in = node.leader_ballot
         if not (first or node.limits_agree):

@@ -56,6 +56,19 @@ def encode_limits(limits: SharedLimits, protocol: int = 2) -> tuple[Limit, ...]:
     )
 
 
+def limits_to_log(limits: Limits, protocol: int, logged: Sequence[Limit]) -> tuple[Limit, ...]:
+    """Return the limits that a server proposes, given those that the log has now.
+
+    Beacons cannot tell an explicit limit of a million keys from the default, so servers with either
+    setting work together. The explicit limit wins, or they would keep overruling each other.
+    """
+    if limits.keys_max == NO_KEY_LIMIT:
+        present = with_shared_limits(limits, logged).keys_max
+        if present == KEYS_MAX_BEFORE_PROTOCOL_3:
+            limits = evolve(limits, keys_max=present)
+    return encode_limits(limits, protocol)
+
+
 def are_known(limits: Sequence[Limit]) -> bool:
     """Return whether this release knows all of these limits. A later release may add more."""
     return all(limit.number < len(_FIELDS) for limit in limits)

@@ -214,3 +214,31 @@ def test_snapshot_carries_the_keys_that_are_still_buffered(shop: Shop) -> None:
         data = snapshot.read(0, snapshot.size_bytes)
     shop.machine = StateMachine.from_snapshot(data, snapshot.head, SMALL)
     assert all(shop.sell(key).replayed for key in "abcdefg")
+
+
+def test_reference_of_many_operations_is_indexed_once(shop: Shop) -> None:
+    shop.run(calls.execute([calls.ship({"A": 1}, reference="big")] * 50))
+    assert len(shop.machine._tables.ledger.index.references.unlogged) == 12
+    assert len(seqs(shop.machine, reference="big")) == 50
+
+
+def test_commands_with_many_references_do_not_overfill_the_buffer() -> None:
+    shop = Shop(":memory:", evolve(SMALL, index_step_rows=2))
+    for command in range(20):
+        shop.run(
+            calls.execute([calls.ship({"A": 1}, reference=f"{command}-{n}") for n in range(200)])
+        )
+        shop.machine.flush()
+    assert 4_000 - shop.count("reference_index") <= 2 * ledger_index.SHARDS
+    assert shop.machine.problems() == []
+
+
+def test_one_write_converts_a_bounded_number_of_old_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ledger_blocks, "_CONVERT_BYTES", 3_000)
+    shop = Shop(":memory:", evolve(SMALL, ledger_block_rows=1), protocol=2)
+    for _ in range(30):
+        shop.run(calls.ship({"A": 1}, note="x" * 2_000))
+    shop.configure(3)
+    for key in "abcdefghij":
+        shop.sell(key)
+    assert 0 < shop.count("ledger_blocks") <= 5

@@ -7,7 +7,7 @@ import math
 from attrs import asdict, fields
 
 from distinv.config import NO_KEY_LIMIT, Limits, SharedLimits
-from distinv.wire.shared_limits import Limit, differences, encode_limits
+from distinv.wire.shared_limits import Limit, differences, encode_limits, limits_to_log
 
 
 def test_differing_limits_are_described_with_both_values() -> None:
@@ -67,3 +67,9 @@ def test_key_limit_is_encoded_as_earlier_releases_encode_it() -> None:
 def test_explicit_limit_of_a_million_keys_is_logged_under_protocol_3() -> None:
     assert encode_limits(Limits(keys_max=1_000_000), 3) == (Limit(13, 1_000_000),)
     assert encode_limits(Limits(), 3) == ()
+
+
+def test_server_without_a_key_limit_does_not_overrule_a_million_keys() -> None:
+    million = limits_to_log(Limits(keys_max=1_000_000), 3, ())
+    assert limits_to_log(Limits(), 3, million) == million != ()
+    assert limits_to_log(Limits(), 3, encode_limits(Limits(keys_max=5))) == ()

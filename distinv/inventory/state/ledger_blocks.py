@@ -129,7 +129,7 @@ class LedgerWriter:
 
     def _write_blocks(self, new: list[Row]) -> list[Row]:
         """Move rows of the tail and of `new` into blocks, and return the rest of `new`."""
-        tail, complete = self._read_tail(len(new))
+        tail, complete = self._read_tail(new)
         rows = tail + new if complete else tail
         blocks, start, size = [], 0, 0
         for end, row in enumerate(rows, 1):
@@ -144,17 +144,17 @@ class LedgerWriter:
             self._tail_rows, self._tail_bytes = len(rows) - start, size
         return new[max(0, start - len(tail)) :]
 
-    def _read_tail(self, new_rows: int) -> tuple[list[Row], bool]:
+    def _read_tail(self, new: list[Row]) -> tuple[list[Row], bool]:
         """Return the oldest rows of the tail, and whether these are all of its rows."""
-        # Convert more rows than are being added, so that the conversion always finishes.
-        most = max(_CONVERT_ROWS, self._block_rows) + new_rows
+        # Convert more than is being added, so that the conversion always finishes.
+        rows_left = max(_CONVERT_ROWS, self._block_rows) + len(new)
+        bytes_left = _CONVERT_BYTES + sum([len(row[3]) for row in new])
         rows: list[Row] = []
-        size = 0
         for row in self._database.execute(f"{_TAIL} ORDER BY seq"):
-            if len(rows) == most or (size > _CONVERT_BYTES and len(rows) > 2 * new_rows):
+            if len(rows) == rows_left or bytes_left < 0:
                 return rows, False
             rows.append(row)
-            size += len(row[3])
+            bytes_left -= len(row[3])
         return rows, True
 
 

@@ -17,6 +17,7 @@ the ledger, so neither hash collisions nor the timing of steps can affect an out
 from __future__ import annotations
 
 import sqlite3
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from hashlib import blake2b
 from struct import Struct
@@ -57,15 +58,22 @@ class HashIndex:
             self.generations.append(found)
 
     def add(self, text: str, seq: int) -> None:
+        """Add an entry. Seqs must not decrease. Adding the same entry again has no effect."""
         entry = _hash(text) + seq.to_bytes(8)
-        self._shards[entry[0]] += entry
+        shard = self._shards[entry[0]]
+        at = len(shard) - _ENTRY.size
+        while at >= 0 and shard.startswith(entry[_HASH.size :], at + _HASH.size):
+            if shard.startswith(entry, at):
+                return
+            at -= _ENTRY.size
+        shard += entry
         self.unlogged += entry
 
     def newest_first(self, text: str, first: int = 0, last: int = LAST_SEQ) -> Iterator[int]:
         """Yield the candidate seqs from `last` down to `first`."""
         digest = _hash(text)
         # The entries in a shard are newer than the shard's rows in the table.
-        yield from reversed(self._in_memory(digest, first, last))
+        yield from self._in_memory(digest, first, last, newest_first=True)
         for generation in reversed(self.generations):
             yield from self._in_table(generation, digest, first, last, "DESC")
 
@@ -74,7 +82,7 @@ class HashIndex:
         digest = _hash(text)
         for generation in self.generations:
             yield from self._in_table(generation, digest, first, last, "ASC")
-        yield from self._in_memory(digest, first, last)
+        yield from self._in_memory(digest, first, last, newest_first=False)
 
     def may_contain(self, text: str) -> bool:
         """Return False if there is no candidate. This is the fast path for a new key."""
@@ -88,13 +96,21 @@ class HashIndex:
                 return True
         return False
 
-    def _in_memory(self, digest: bytes, first: int, last: int) -> list[int]:
-        shard, at = self._shards[digest[0]], -1
-        seqs: dict[int, None] = {}  # One command can use a reference several times.
-        while (at := shard.find(digest, at + 1)) >= 0:
-            if at % _ENTRY.size == 0 and first <= (seq := _ENTRY.unpack_from(shard, at)[1]) <= last:
-                seqs[seq] = None
-        return list(seqs)
+    def _in_memory(
+        self, digest: bytes, first: int, last: int, *, newest_first: bool
+    ) -> Iterator[int]:
+        shard = self._shards[digest[0]]
+        offsets = range(0, len(shard), _ENTRY.size)
+
+        def seq_at(offset: int) -> int:
+            return int(_ENTRY.unpack_from(shard, offset)[1])
+
+        # A shard is ordered by seq. It is large if many commands share one reference.
+        start = bisect_left(offsets, first, key=seq_at)
+        within = offsets[start : bisect_right(offsets, last, key=seq_at)]
+        for offset in reversed(within) if newest_first else within:
+            if shard.startswith(digest, offset):
+                yield seq_at(offset)
 
     def _in_table(
         self, generation: int, digest: bytes, first: int, last: int, order: str
@@ -167,23 +183,27 @@ class LedgerIndex:
                 self.references.add(reference, record.seq)
 
     def on_rows_written(self, count: int, last_seq: int, step_rows: int) -> bool:
-        """Take a step if one is due, and return whether it was.
+        """Take the steps that are due, and return whether there were any.
 
         All commands that were added to the indexes must be in the ledger's tables by now.
         """
         self._rows += count
-        if self._rows < step_rows:
+        # A command can have many references, and the buffer must stay bounded then too.
+        added = max(self._rows, len(self.references.unlogged) // _ENTRY.size)
+        steps = min(added // max(1, step_rows), SHARDS)
+        if not steps:
             return False
         self._rows = 0
-        step = self._step = self._step + 1
-        self._database.execute(
-            "INSERT INTO index_steps VALUES (?, ?, ?, ?)",
-            (step, last_seq, self.keys.unlogged, self.references.unlogged),
-        )
-        self.keys.write_shard(step % SHARDS)
-        self.references.write_shard(step % SHARDS)
+        for step in range(self._step + 1, self._step + 1 + steps):
+            self._database.execute(
+                "INSERT INTO index_steps VALUES (?, ?, ?, ?)",
+                (step, last_seq, self.keys.unlogged, self.references.unlogged),
+            )
+            self.keys.write_shard(step % SHARDS)
+            self.references.write_shard(step % SHARDS)
+        self._step += steps
         # Every shard has been written since these steps, so their entries are in the tables.
-        self._database.execute("DELETE FROM index_steps WHERE step <= ?", (step - SHARDS,))
+        self._database.execute("DELETE FROM index_steps WHERE step <= ?", (self._step - SHARDS,))
         return True
 
     def drop_keys_until(self, time_us: int) -> None:
@@ -202,4 +222,6 @@ def key_use(record: Record) -> KeyUse | None:
 
 
 def references_of(record: Record) -> list[str]:
-    return [effect.about.reference for effect in record.effects if effect.about.reference]
+    """Return the distinct references of a record's operations."""
+    references = dict.fromkeys([effect.about.reference for effect in record.effects])
+    return [each for each in references if each]

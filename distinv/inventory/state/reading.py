@@ -268,8 +268,9 @@ class Reader:
         Return None if there are too many matches. The caller then scans the table instead.
         """
         candidates = self._tables.ledger.seqs_of_reference(reference, 1, self.seq)
-        seqs = list(islice(candidates, self._limits.page_scan_rows + 1))
-        if len(seqs) > self._limits.page_scan_rows:
+        most = self._limits.page_scan_rows // 4  # Each candidate may need a block decompressed.
+        seqs = list(islice(candidates, most + 1))
+        if len(seqs) > most:
             return None
         return {
             effect.subject.id
