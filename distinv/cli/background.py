@@ -96,10 +96,10 @@ class BackgroundWriter(io.TextIOBase):
                 self._write_out(line.encode(self._encoding, "backslashreplace"))
 
     def _write_out(self, data: bytes) -> None:
-        """Write directly to the file descriptor.
+        """Write directly to the file descriptor, bypassing the stream object.
 
-        Python locks the stream at exit, so a write that is stuck in the stream would hang the
-        process.
+        A blocked write to the stream would hold the stream's lock. Python needs that lock at exit,
+        so the process would hang.
         """
         while data:
             try:

@@ -236,8 +236,7 @@ class Killer:
     async def run(self, near: Event, now: Event, done: Event, till: InventoryClient) -> None:
         """Kill the leader halfway through the orders.
 
-        The `near` event means that it is time to find the leader, and `now` that it is time to kill
-        it. This method sets `done` after the kill.
+        Wait for `near` and find the leader. Then wait for `now`, kill the leader, and set `done`.
         """
         await near.wait()
         leader = await self._servers.leader()

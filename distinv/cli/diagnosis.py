@@ -340,10 +340,10 @@ def _joining(blank: Sequence[str]) -> Finding:
 # --- limits that fill up --------------------------------------------------------------------------
 
 _FULL_PERCENT = 99
-"""Use from which a limit counts as full.
+"""Usage, in percent, at which a limit is reported as full.
 
-A limit that rejects commands is rarely at exactly 100%: keys keep expiring, and a reservation needs
-room for all of its lines.
+Usage is often just under 100% even while commands are being rejected. Idempotency keys keep
+expiring, and a reservation is rejected unless all of its lines fit.
 """
 _REJECTED_AND_REMEDY = {
     "keys_max": ("commands with a new idempotency key", "Wait for old keys to expire"),
@@ -376,7 +376,7 @@ def _filling_limit(use: LimitUse) -> Finding:
 def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
     """Compare the leader's clock with the log time and with the other servers' clocks.
 
-    All replies were collected within a few seconds of each other.
+    The comparison is accurate to a few seconds, the time it takes to collect the replies.
     """
     leaders = [each for each in members if each.role == "leader" and each.clock_us]
     if not leaders:
@@ -488,7 +488,8 @@ def _duplicates(seen: Observations) -> list[Finding]:
 def _other_keys(seen: Observations, *, is_cause: bool) -> list[Finding]:
     """Report servers that use a different cluster key.
 
-    The finding counts as a problem only if `is_cause` is true.
+    Pass `is_cause=True` if no server replied. The wrong key is then the likely cause, so it is
+    reported as a problem rather than as a note.
     """
     keys = _wrong_keys(seen)
     if not keys:

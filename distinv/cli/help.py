@@ -14,8 +14,9 @@ _DEFAULT = " (default: "
 def help_with_default(action: argparse.Action) -> str:
     """Return an argument's help text with its default value appended.
 
-    A text that already contains "(default: …)" is returned unchanged. If a default comes from the
-    environment, describe it that way, so that its value is never printed.
+    A text that already contains "(default: …)" is returned unchanged. Options that take their
+    default from the environment must include such a note, so that the actual value is never
+    printed.
     """
     text, default = action.help or "", action.default
     if _DEFAULT in text or action.nargs == 0 or default in (None, "", [], argparse.SUPPRESS):

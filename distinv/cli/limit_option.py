@@ -9,9 +9,10 @@ if TYPE_CHECKING:
     from distinv.config import Config
 
 _LARGEST = {"batch_commands": 4_095, "replay_window": 65_536}
-"""Limits that cannot be lifted, with their largest values.
+"""Maximum values of the limits that cannot be set to `inf`.
 
-A session id has 12 bits for its offset in a batch, and a replay window is kept as a bit mask.
+`batch_commands` must fit in the 12 bits that a session id reserves for the offset in a batch.
+`replay_window` determines the size of a bit mask.
 """
 
 

@@ -191,9 +191,9 @@ def _output_failed(error: OSError) -> int:
 
 
 _RAISING = ("strict", "surrogateescape")
-"""Encoding error modes that raise an exception if a character cannot be encoded.
+"""Codec error handlers that raise an exception if a character cannot be encoded.
 
-`surrogateescape` is Python's default when LC_ALL=C is set.
+Python defaults to `strict`, or to `surrogateescape` when LC_ALL=C is set.
 """
 
 

@@ -20,7 +20,7 @@ SOCKETS = Path("/proc/net/udp")
 def check_machine(port: int, *, local_only: bool) -> list[Finding]:
     """Report a missing IPv4 network, and sockets bound to an address the machine has lost.
 
-    `port` is the port that servers use. `local_only` means that other machines are not searched.
+    `port` is the port that servers use. With `local_only`, a missing network is not reported.
     """
     no_address = "" if local_only else reachability_problem("0.0.0.0")
     found = [bad(no_address)] if no_address else []

@@ -137,8 +137,8 @@ def _print_object(change: Change | Progress) -> None:
 def _add(table: RunningTable, change: Change | Progress) -> None:
     """Add the rows for one change to the table.
 
-    Each ledger entry gets a row, and so does any other level that changed. If no stock changed,
-    each subject of the change gets a row.
+    Add a row for each ledger entry, and for each level that changed without a ledger entry. If no
+    level changed, add a row for each affected object, such as an item or a location.
     """
     from distinv.model import Item, LowStock, Progress
 

@@ -60,7 +60,9 @@ _DATE = re.compile(
     r"|\d{4}-\d\d-\d\d( 00:00:00)?|\d{1,2}\.(0?\d|1[012])\.(\d\d){1,2}"
     r"|(\d{1,2}/(0?\d|1[012])|(0?\d|1[012])/\d{1,2})/(\d\d){1,2}"
 )
-"""Matches dates. Month names must be lowercase or capitalized, so `SET-10` remains a valid SKU."""
+"""Matches dates. All-uppercase month names do not match, so that a SKU such as `SET-10` is not
+mistaken for a date.
+"""
 
 
 _NUMBERED = re.compile(r"\d{5,}\.0")
@@ -142,9 +144,9 @@ class ParsedNumber(msgspec.Struct, frozen=True):
 
 
 def exact(number: float) -> str:
-    """Format a numeric cell as text.
+    """Format a numeric cell as text, such as `=1.25`.
 
-    The `=` prefix tells the parser that `.` is the decimal point.
+    The leading `=` tells the parser that `.` is the decimal point, not a thousands separator.
     """
     return f"={Decimal(repr(number)):f}"
 

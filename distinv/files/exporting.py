@@ -39,7 +39,9 @@ COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
 }
-"""Columns of each kind of export. Clusters with the same stock export the same values."""
+"""Columns of each kind of export. Their values depend only on the inventory's contents, not on
+which cluster holds it.
+"""
 SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
 """Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
 

@@ -213,7 +213,7 @@ async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool
 
 
 async def _consume_key(backend: Backend, job: Import, number: int) -> None:
-    """Send a no-op in place of a skipped batch, so that a rerun cannot apply the batch."""
+    """Use up a skipped batch's idempotency key with a no-op, so a rerun cannot apply the batch."""
     call = job.placeholder(number)
     if call is not None:
         with suppress(IdempotencyKeyReused):

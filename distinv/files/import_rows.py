@@ -192,8 +192,11 @@ def _reader_of(
 ) -> Callable[[Row], ImportRow]:
     """Return a parser for rows that have a quantity in `column`.
 
-    `location` is the default location. If `only` is true, other locations are rejected. If `needed`
-    is true, a row without a quantity is rejected rather than ignored.
+    Args:
+        column: Name of the quantity column.
+        location: Location for rows that do not name one.
+        only: Whether to reject rows that name a different location.
+        needed: Whether to reject rows without a quantity instead of ignoring them.
     """
 
     def read(row: Row) -> ImportRow:
@@ -292,7 +295,8 @@ def _levels(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
 def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
     """Build a single operation that records all the counts.
 
-    Counts for the same SKU are added up. Sent separately, they would overwrite each other.
+    Counts for the same SKU are added up, because a later count would otherwise overwrite an earlier
+    one.
     """
     counted: dict[str, int] = {}
     for row in rows:

@@ -1,10 +1,13 @@
 """State of an import: the batches of a file and their outcomes.
 
-The file is read once, and its rows are spooled until they have been validated. Batch `n` always
-contains the same rows and uses the idempotency key `import_id:n`, so rerunning an interrupted
-import does not apply a batch twice. (A `set` import without an id uses no keys.) If some rows of a
-batch are rejected, the remaining rows are sent under the same key. That completes the batch, so a
-rerun does not apply the rejected rows either.
+The file is read once, and its rows are spooled until they have been validated.
+
+Rerunning an interrupted import never applies a batch twice, because batch `n` always contains the
+same rows and uses the idempotency key `import_id:n`. The exception is a `set` import without an id,
+which uses no keys.
+
+If some rows of a batch are rejected, the remaining rows are sent under the batch's key. A rerun
+finds the key used and skips the whole batch, including the rejected rows.
 """
 
 from __future__ import annotations
@@ -64,10 +67,9 @@ class Batch:
     number: int
     rows: Sequence[ImportRow]
     part: str = ""
-    """Suffix for the idempotency key, which identifies each part of a split batch.
+    """Suffix added to the idempotency key when an oversized batch is split into parts.
 
-    Only item imports split oversized batches. A rerun may apply those items again, which is
-    harmless.
+    Only item imports split batches. A rerun may apply a part twice, which is harmless for items.
     """
 
     def halves(self) -> tuple[Batch, Batch]:
@@ -141,8 +143,8 @@ class Import:
     def validate(self, counted: Container[str], *, checks_stock: bool) -> None:
         """Reject the lines that have an invalid SKU, location or quantity.
 
-        When an import is repeated, missing items and locations are not reported. `counted` holds
-        the SKUs that the stocktake already has counts for.
+        `counted` holds the SKUs already counted in the stocktake; their lines are rejected too. A
+        rerun does not check for missing items and locations.
         """
         table, names = self._table, self._names
         self._units = Units(
@@ -283,13 +285,12 @@ class Import:
         return calls.together(operations, key)
 
     def placeholder(self, number: int) -> Call[Accepted] | None:
-        """Return a no-op command to send in place of a skipped batch.
+        """Return a no-op command that uses up the idempotency key of a skipped batch.
 
-        The command uses up the batch's idempotency key, so that a rerun cannot apply the skipped
-        rows. The user is expected to import those rows from a separate file. A no-op for batch 0
-        records that the import has started.
+        This keeps a rerun from applying the skipped rows, which the user is expected to import from
+        a separate file. The no-op for batch 0 serves as a record that the import has started.
 
-        Return None if the import is of kind `items`, uses no keys, or mentions no existing item.
+        Return None for an `items` import, an import without keys, or a file with no existing item.
         """
         known = next((sku for sku, item in self._names.items.items() if item is not None), None)
         if known is None or self.kind.name == "items" or not self.has_keys:
@@ -389,7 +390,9 @@ class Import:
         return evolve(batch, rows=rest) if rest else None
 
     def reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """Record the outcome of a batch if an earlier run sent different rows with the same key."""
+        """Record the outcome of a batch whose key an earlier run already used for different
+        rows.
+        """
         affected = _affected_keys(effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
         (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]

@@ -37,16 +37,17 @@ class Names:
     ) -> None:
         """Start with every SKU marked as unknown.
 
-        `creates` is true if this kind of import is able to create items and locations. `create` is
-        the user's --create option. If the option is None, names that look like typos are rejected.
+        Args:
+            creates: Whether this kind of import can create items and locations.
+            create: The user's --create option. None means that likely typos are rejected.
         """
         self._creates = creates
         self._create = create
         self.items: dict[str, ItemRow | None] = dict.fromkeys(skus)
         """Maps each SKU to its item, or to None if no item was found.
 
-        Only `unit`, `scale` and `discontinued` are reliable, because similar items may share one
-        `ItemRow`.
+        Items with the same `unit`, `scale` and `discontinued` may share one `ItemRow`, so do not
+        rely on any other field.
         """
         self._shared_rows: dict[str, ItemRow] = {}
         self._found = 0
@@ -158,8 +159,10 @@ class Names:
         return items, locations
 
     def _prose_skus(self) -> frozenset[str]:
-        """Return the new SKUs that look like sentences, unless such SKUs are normal in this
-        file.
+        """Return the new SKUs that look like sentences.
+
+        Return an empty set if such SKUs seem intentional: either one of them already exists, or
+        they make up over a third of the file's SKUs.
         """
         found = [sku for sku in self.items if sku.count(" ") > 1 or sku.endswith(":")]
         is_usual = 3 * len(found) > len(self.items) or not all(map(self.is_new, found))

@@ -63,8 +63,8 @@ class Preview:
     def simulate(self, rows: Sequence[ImportRow]) -> list[Shortage]:
         """Simulate the rows of one operation, and return the shortages.
 
-        A shortage cancels a whole order. For other kinds of import, the remaining rows still take
-        effect.
+        In an import of orders, a shortage cancels the whole order. In other imports, it cancels
+        only the rows that lack stock.
         """
         if self._kind == "set":
             return self._simulate_set(rows)
@@ -120,7 +120,10 @@ class Preview:
         return nlargest(LARGEST, keys, key=lambda key: abs(self._moved[key[1]][key[0]]))
 
     def changes(self, levels: Iterable[LevelRow]) -> tuple[LevelChange, ...]:
-        """Return the largest stock changes. The caller must first load `levels`; see `largest`."""
+        """Return the largest stock changes.
+
+        `levels` must hold the current levels of the pairs that `largest` returns.
+        """
         if self._kind == "set":
             return tuple([LevelChange(*change[1:]) for change in self._set])
         found = [

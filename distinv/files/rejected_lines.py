@@ -31,7 +31,11 @@ def write_rejected(
 
 
 def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
-    """Yield the rejected rows, adding any order reference or unit that came from another line."""
+    """Yield the rejected rows in a form that can be imported without the rest of the file.
+
+    An inherited order reference is filled in. With `in_units`, `25` is written as `25.0`, so that
+    it is still read in the item's unit.
+    """
     (reference, *_) = table.columns.cells.get("reference", (None,))
     (amount, *_) = table.columns.cells.get(table.wanted.amount, (None,))
     order = ""

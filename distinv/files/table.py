@@ -21,10 +21,10 @@ _SAMPLED_ROWS = 1_000
 """Number of rows in which the ignored columns are checked for prices and location names."""
 _READERS_MAX = 256
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
-"""Maximum length of a value that is copied from an earlier row.
+"""Length to which a value is truncated when it is copied from an earlier row.
 
-Longer values are truncated to save time. The limit is high enough that a truncated value is still
-rejected as too long.
+Truncating saves time. This length exceeds that of any valid value, so an overlong value still fails
+validation.
 """
 
 
@@ -97,7 +97,9 @@ class RowReader:
         return ""
 
     def stray(self, cells: Sequence[Any]) -> str:
-        """Return the first text found in an unnamed column. Row numbers do not count as text."""
+        """Return the first non-empty cell in a column without a heading. Cells that contain only
+        digits are skipped, because they may be row numbers.
+        """
         texts = [str(cells[at]).strip() for at in self._nameless if at < len(cells)]
         return next((text for text in texts if text and not text.isdigit()), "")
 
@@ -119,8 +121,8 @@ def _first(cells: Sequence[Any], positions: Sequence[int]) -> Any:
 def _by_location(row: Row, columns: Columns, cells: Sequence[Any], written: int) -> Iterator[Row]:
     """Split a line into one row per location.
 
-    `written` is the number of cells in the line. A short line yields rows only for the locations
-    that it has cells for, but always at least one row.
+    `written` is the number of cells in the line. Locations whose columns lie past the end of the
+    line are skipped. If that leaves none, the first location is used.
     """
     present = [each for each in columns.by_location.items() if min(each[1]) < written]
     for location, positions in present or [next(iter(columns.by_location.items()))]:

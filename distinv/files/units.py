@@ -14,7 +14,7 @@ from distinv.inventory.protocol.outcomes import ItemRow
 
 
 class Units:
-    """Converts the quantities in one file. Items without decimals rarely need any conversion."""
+    """Converts the quantities in one file to each item's smallest unit."""
 
     def __init__(
         self,
@@ -26,9 +26,10 @@ class Units:
     ) -> None:
         """Set up the conversion for one file.
 
-        `in_units` says whether 25 means 25 kg (True) or 25 g (False); None means detect it.
-        `is_plain` is true if the file uses distinv's own headings. Such a file defaults to the
-        smallest unit.
+        If `in_units` is True, 25 means 25 kg. If it is False, 25 means 25 g. If it is None, the
+        unit is detected.
+
+        `is_plain` marks a file with distinv's own headings, which defaults to the smallest unit.
         """
         self._number_format = number_format
         self._items = items

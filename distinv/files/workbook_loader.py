@@ -1,9 +1,9 @@
 """Load a workbook within memory and time limits. `workbook` runs this module as a child process.
 
-calamine stores a sheet as a dense rectangle, trusts the counts that a file declares, and aborts the
-process when an allocation fails. A few kilobytes of xlsx, xlsb, xls or ods can demand terabytes of
-memory, in ways that differ by format. Limits enforced by the operating system cover all of these
-cases.
+A few kilobytes of xlsx, xlsb, xls or ods can make calamine allocate terabytes, because it stores
+each sheet as a dense rectangle and trusts the sizes that the file declares. When an allocation
+fails, calamine aborts the process. Each format can trigger this differently, so the limits are
+enforced by the operating system.
 """
 
 from __future__ import annotations

@@ -25,9 +25,10 @@ _CELL_CHARS_MAX = 32_767
 """Maximum length of a spreadsheet cell, in UTF-16 code units."""
 _ESCAPE = r"_x[0-9A-Fa-f]{4}|[\x00-\x08\x0b-\x1f\ufffe\uffff]"
 _MISENCODED = re.compile(rf"_x[0-9A-Fa-f]{{4}}(?:{_ESCAPE})")
-"""Matches overlapping xlsx escape sequences, which xlsxwriter encodes incorrectly.
+"""Matches text that xlsxwriter escapes incorrectly in a plain cell.
 
-An escape sequence looks like `_x000D_`. In rich text, xlsxwriter gets all of them wrong.
+The text consists of an xlsx escape sequence, such as `_x000D_`, that overlaps with the next one.
+Rich text needs a stricter check, because there xlsxwriter corrupts every escape sequence.
 """
 _SMALL = re.compile(r"0|[1-9]\d{0,8}")
 _MONTHS = frozenset(month[:3] for month in MONTHS)

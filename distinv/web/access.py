@@ -45,7 +45,7 @@ class Access:
     def __init__(
         self, own: InventoryClient, open_client: OpenClient | None, *, needs_credential: bool
     ) -> None:
-        """If `needs_credential` is true, requests without a credential are rejected."""
+        """Set up access control. With `needs_credential`, anonymous requests are rejected."""
         self._own = own
         self._open_client = open_client
         self._needs_credential = needs_credential

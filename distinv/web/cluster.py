@@ -38,7 +38,10 @@ class Revocation:
 
 @frozen
 class Revoked:
-    """Result of a revocation. If `used_lately` is false, the name may be misspelled."""
+    """Result of a revocation.
+
+    `used_lately` is false if no client has used the name recently, which suggests a typo.
+    """
 
     used_lately: bool
 

@@ -35,8 +35,8 @@ _OWN_TAG = re.compile(r'"(0|[1-9][0-9]{0,17})(?:\.[0-9]{1,19})?"')
 def etag_of(value: object) -> str | None:
     """Return the ETag of an item or a level, or None for any other value.
 
-    The ETag includes a checksum, because the content can change while the version stays the same.
-    This happens when a reservation expires or a database is rolled back.
+    The ETag includes a checksum as well as the version, because an expiring reservation or a
+    database rollback can change the content without changing the version.
     """
     content: tuple[object, ...]
     if isinstance(value, Level):
@@ -71,7 +71,7 @@ class Conditions:
     def passes_if_match(self, tag: str | None) -> bool:
         """Return whether an existing resource with ETag `tag` satisfies If-Match.
 
-        A weak ETag never matches a listed ETag.
+        If `tag` is weak, only `If-Match: *` matches it.
         """
         if self.if_match is None or self.if_match == ANY:
             return True

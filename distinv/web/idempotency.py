@@ -54,8 +54,8 @@ def quoted(key: str) -> str:
 async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = False) -> str:
     """Return the idempotency key without its surrounding quotes.
 
-    Older releases stored keys with the quotes. If the key is already stored that way, keep the
-    quotes.
+    As an exception, return the quoted key if an older release already stored it with the quotes. A
+    retry is then still recognized.
     """
     key = unquoted(sent)
     if key != sent:
@@ -88,7 +88,7 @@ class KeysInUse:
         self._applied: OrderedDict[int, None] = OrderedDict()
         """Hashed idempotency keys of the commands that may have been applied.
 
-        A hash collision only changes an error status from 503 to 504, which is safe.
+        A hash collision is safe: it only turns "not applied" (503) into "outcome unknown" (504).
         """
 
     @contextmanager

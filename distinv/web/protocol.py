@@ -1,8 +1,8 @@
 """uvicorn's HTTP protocol, with four changes.
 
-- A request that offers another protocol (`Upgrade: h2c`) keeps its body. httptools skips it.
+- The body of a request with an `Upgrade` header (such as `h2c`) is read instead of skipped.
 - The request line and the headers are limited in size and in time.
-- Trailers are dropped. uvicorn adds them to the headers.
+- Trailers are dropped instead of being added to the headers.
 - A response's headers and body go out in one write, which halves the system calls and packets.
 """
 

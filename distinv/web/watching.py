@@ -121,8 +121,7 @@ class _Batch:
         self._encoded: dict[Hashable, bytes] = {}
 
     def events(self, after: HistoryPosition, own: Watch, filter_key: Hashable) -> bytes:
-        """Return the encoded events for one stream. `own` is the watch that holds the stream's
-        filter.
+        """Return the encoded events for one stream, filtered by the stream's watch, `own`.
 
         The result is cached for other streams with the same position and filter.
         """

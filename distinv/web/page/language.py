@@ -12,7 +12,9 @@ from attrs import frozen
 from distinv.model import Item
 
 _NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
-"""Matches a typed quantity. The limit of seven digits excludes barcodes, which are longer."""
+"""Matches a quantity entered in a form. Only seven integer digits are allowed, so that a scanned
+barcode is not mistaken for a quantity.
+"""
 
 
 class FormError(Exception):
@@ -38,9 +40,10 @@ class Language:
         return text if item is None or item.unit in ("each", "") else f"{text}\xa0{item.unit}"
 
     def quantity(self, text: str, item: Item) -> int:
-        """Parse a quantity that was typed in the item's unit. Raises FormError.
+        """Parse a quantity entered in the item's unit. Raises FormError.
 
-        Both decimal marks are accepted, unless the mark could be a thousands separator.
+        The decimal separator can be `.` or `,`. Input that looks like it has a thousands separator,
+        such as `1,250` in English, is rejected.
         """
         found = _NUMBER.fullmatch(text.strip().replace("−", "-"))
         sign, whole, mark, decimals = found.groups("") if found else ("", "", "", "")

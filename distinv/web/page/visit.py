@@ -96,8 +96,8 @@ class Visit:
     def key(self, action: str) -> str:
         """Return the idempotency key for a form.
 
-        If the form is shown again after an error, it keeps its key so that a retry is safe. It gets
-        a new key if the inventory rejected the command.
+        A new form gets a new key, and so does a form whose command the inventory rejected. After
+        any other error, the form keeps its key so that a retry is safe.
         """
         again = self._status not in (404, 409, 422) and self.form.get("action") == action
         return (again and self.form.get("key")) or f"page-{secrets.token_hex(12)}"
