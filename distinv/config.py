@@ -16,8 +16,10 @@ from distinv.errors import ConfigError
 MILLISECOND = 1_000
 SECOND = 1_000_000
 NO_KEY_LIMIT = 2**62
-"""Default of `Limits.keys_max`. It differs from `math.inf`, which also applies before protocol
-3.
+"""Default of `Limits.keys_max`, which means no limit from protocol 3 on.
+
+Earlier protocols use `KEYS_MAX_BEFORE_PROTOCOL_3` instead. In contrast, `math.inf` means no limit
+on every protocol.
 """
 KEYS_MAX_BEFORE_PROTOCOL_3 = 1_000_000
 
@@ -231,7 +233,8 @@ class SharedLimits:
     key_chars: int = 128
     keys_max: int = NO_KEY_LIMIT
     """Maximum number of remembered idempotency keys. Further keys are rejected with `TooManyKeys`.
-    In a cluster that is still on protocol 1 or 2, the default is 1,000,000.
+
+    By default there is no limit, except on protocols 1 and 2, where the default is 1,000,000.
     """
     keys_kept_us: int = 7 * 24 * 3600 * SECOND
     keys_forgotten: int = 1_024
@@ -335,8 +338,8 @@ class Limits(SharedLimits):
     log_keep_bytes: int = 64 << 20
     """Maximum total size of the recent log entries that are kept for lagging servers."""
     log_growth_percent: int = 25
-    """A new snapshot is taken when the shared log has grown by this percentage of the last
-    snapshot's size.
+    """Growth of the shared log that triggers a new snapshot, as a percentage of the last snapshot's
+    size.
     """
     append_window_entries: int = 1_024
     """Maximum number of entries in flight to a follower that is catching up."""
@@ -405,8 +408,10 @@ class Limits(SharedLimits):
     make reading a single row slower.
     """
     index_step_rows: int = 512
-    """Number of ledger rows after which part of the key and reference indexes is written. The
-    indexes buffer the entries of up to 256 times this many rows in memory, at 12 bytes each.
+    """Number of ledger rows between writes to the key and reference indexes.
+
+    Each write covers one of 256 shards, so up to 256 times this many rows are indexed only in
+    memory. Each index entry takes 12 bytes.
     """
     store_flush_entries: int = 1_000
     """Maximum number of entries applied in one transaction. Entries lost in a crash are applied
@@ -445,7 +450,9 @@ class Network:
     """Addresses, ports and datagram sizes."""
 
     host: str = "127.0.0.1"
-    """Address to bind. The default is loopback, because any other address needs a cluster key."""
+    """Address to bind. The default is loopback, the only address that is allowed without a cluster
+    key.
+    """
     port: int = 4747
     port_explicit: bool = False
     """Whether `port` was set explicitly. If so, it is an error for the port to be in use; otherwise

@@ -69,9 +69,10 @@ class EntryKind(IntEnum):
     COMMANDS = 2
     """A batch of client commands (`distinv.wire.batch.LogCommand`)."""
     DISSOLVED = 3
-    """The payload is a `Successor`. Committing this entry dissolves the cluster in favor of another
-    cluster with the same name. Later entries have no effect. A log with this entry never contains
-    client commands.
+    """Dissolves this cluster in favor of another cluster with the same name.
+
+    The payload is a `Successor`. The entry takes effect when it is committed, and later entries
+    have no effect. Only a cluster whose log has no client commands can be dissolved.
     """
 
 
@@ -179,7 +180,7 @@ class Successor(msgspec.Struct, frozen=True, array_like=True):
 
     cluster_id: Number
     server_name: Text
-    """Name of one of the successor's servers, for log messages."""
+    """Name of a server in the replacement cluster, for log messages."""
 
 
 def encode_successor(successor: Successor) -> bytes:

@@ -266,9 +266,10 @@ class NoServer(Unavailable):
 class HistoryMismatch(NoServer):
     """The servers' history lacks changes that this client has already seen.
 
-    The cluster was restored from a backup, or is a copy. The command was not applied. If the
-    restore was intended, open a new client, and check the seqs, reservation ids and watch tokens
-    that the application has stored against the ledger.
+    The cluster was restored from a backup, or is a copy. The command was not applied.
+
+    If the restore was intended, open a new client. Then use the ledger to verify any seqs,
+    reservation ids and watch tokens that the application has stored.
     """
 
     code = "history_mismatch"
@@ -321,8 +322,8 @@ class Overloaded(Unavailable):
 class OutcomeUnknown(DistinvError, TimeoutError):
     """The command may have been applied. Use `resolve(error.idempotency_key)` to find out.
 
-    Only a receipt or a rejection settles the outcome. If a retry with the same key fails, this
-    error is raised again, with the failure as its `__cause__`.
+    The outcome stays unknown until you get a receipt or a rejection. If a retry with the same key
+    fails in any other way, it also raises `OutcomeUnknown`, with the new failure as `__cause__`.
 
     Attributes:
         idempotency_key: The key to pass to `resolve`.

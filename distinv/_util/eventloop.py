@@ -1,8 +1,10 @@
 """Cheaper replacements for the anyio primitives that are used for every datagram and call.
 
-On trio they simply use anyio. On asyncio, `anyio.wait_readable` registers and unregisters the
-socket with the kernel for every wait, whereas the loop can keep watching it for as long as there is
-a reader. An `anyio.Event` or timeout also costs several times as much as a native future or timer.
+On asyncio, anyio has two costs that this module avoids. First, `anyio.wait_readable` registers and
+unregisters the socket with the kernel for every wait, although one registration is enough. Second,
+an `anyio.Event` or timeout costs several times as much as a native future or timer.
+
+On trio, the replacements simply use anyio.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Threads and waits that also work after gevent's monkey patching.
 
-gevent turns threads into greenlets of the main thread. An event loop cannot run in one of those:
-asyncio records the running loop per thread, so every other greenlet would seem to be inside it.
+gevent turns threads into greenlets of the main thread, but an event loop needs a native thread.
+asyncio records the running loop per thread, so a loop in one greenlet would appear to be running in
+all greenlets.
 
-gevent is looked for at each use and not at import, because `gunicorn --preload` imports the
+This module checks for gevent on each use, not at import, because `gunicorn --preload` imports the
 application first and patches its workers later.
 """
 

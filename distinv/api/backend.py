@@ -1,10 +1,10 @@
 """The interface between an inventory's public methods and the code that executes them.
 
 The store, the client, the partitioned client and `distinv.sync` each have a `Backend`. Internal
-code gets it from `backend_of`, which keeps these methods off the public classes.
+code gets the backend by calling `backend_of`, so the public classes need not expose its methods.
 
-The backend of a blocking class has the same `async` methods, but they block instead of suspending.
-`binding.run_now` can therefore run any code that is written against this interface.
+All backends have the same `async` methods. In a blocking backend, these methods block instead of
+suspending, so `binding.run_now` can run code that awaits them without an event loop.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The inventory's methods: `AsyncInventory`, and `BlockingInventory`, which is derived from it.
 
-Single commands and queries are inherited from the builder modules. The methods defined here take
-several steps. Except for `hold`, they must use only `self._backend`, because `self` may be a
-`BlockingInventory`.
+Single commands and queries are inherited from the builder modules. This module adds the methods
+that take several steps. Both classes share the code of these methods (except `hold`), so that code
+must access `self` only through `self._backend`.
 """
 
 from __future__ import annotations
@@ -98,9 +98,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
     ) -> AsyncIterator[Reservation]:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
-        Commit or fulfill the reservation inside the block. Otherwise it stays held until it
-        expires. An exception releases it even if it has been committed. On an asynchronous client,
-        use `async with`.
+        Commit or fulfill the reservation inside the block, or it stays held until it expires. If
+        the block raises an exception, even a committed reservation is released. On an asynchronous
+        client, use `async with`.
 
         Args:
             lines: Quantities to reserve, as for `reserve`.
@@ -128,8 +128,8 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
     ) -> Receipt | RejectionError | None:
         """Look up the outcome of a command, typically after `OutcomeUnknown`.
 
-        If the key refers to another client's undecided command, that client's session is closed,
-        which settles the outcome.
+        If another client sent the command and it is still undecided, `resolve` closes that client's
+        session to make the outcome final.
 
         Args:
             key: The idempotency key that you chose, or the `idempotency_key` of an error or
@@ -330,10 +330,10 @@ def _still_open(reservation: Reservation) -> Reservation:
 def _blocking_hold(
     method: Method[P, AbstractAsyncContextManager[Reservation]],
 ) -> Method[P, AbstractContextManager[Reservation]]:
-    """Build the blocking version of `hold`.
+    """Build the blocking version of `hold`, with the signature and docstring of `method`.
 
-    Only the signature and docstring are taken from `method`. Calling `method` would be unsafe,
-    because it is an async generator, and an event loop that shuts down would close it.
+    The blocking version has its own implementation. `method` is an async generator, so an event
+    loop that is shutting down could close it while it is still in use.
     """
 
     @contextmanager

@@ -47,8 +47,8 @@ class StockCopy:
         self.reorder_points: dict[str, int] = {}
         """The known reorder points, by SKU.
 
-        Some may be missing, but never for an item that is low on stock. The history includes an
-        item's reorder point whenever the item becomes low on stock.
+        The mapping may be incomplete. It always covers the items that are low on stock, because the
+        history records an item's reorder point whenever its stock becomes low.
         """
         self._levels: dict[str, dict[str, _Quantities]] = {}
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)

@@ -14,7 +14,7 @@ from distinv.config import SECOND, Timing
 from distinv.core.clocks import LogTime, WallClock
 
 _STEP_US = 24 * 3_600 * SECOND
-"""If a custom clock jumps forward, at most this much of the jump counts as elapsed time."""
+"""Maximum elapsed time that is counted for a single forward jump of a custom clock."""
 
 Reading = tuple[int, int]
 """A wall-clock time and a monotonic time, both in microseconds."""

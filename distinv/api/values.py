@@ -292,11 +292,10 @@ class Resolution:
     outcome: Outcome | None
 
     def conclude(self) -> Receipt | RejectionError | None:
-        """Return a receipt if the command was applied, or an error if it was rejected. Otherwise,
-        return None.
+        """Return the receipt of an applied command, the error of a rejected one, or else None.
 
-        If the caller chose the idempotency key, the command may still be applied after None is
-        returned. Raises OutcomeUnknown if the outcome is undecided or no longer stored.
+        For an idempotency key that the caller chose, None is not final: the command may still be
+        applied later. Raises OutcomeUnknown if the outcome is undecided or no longer stored.
         """
         if self.status is KeyStatus.ABSENT or self.status is KeyStatus.NEVER:
             return None

@@ -65,10 +65,10 @@ _END = 1 << 62
 
 @frozen
 class WatchToken:
-    """A position in the history. A watch has reported all changes up to this position.
+    """The position in the history up to which a watch has reported all changes.
 
-    A history row can contain several changes. If the watch stopped partway through a row, `parts`
-    counts the changes that it has reported from that row.
+    A history row can contain several changes, so the position may be in the middle of a row. In
+    that case, `parts` is the number of the row's changes that were already reported.
     """
 
     cluster: int
@@ -135,7 +135,7 @@ class Watch:
         """Cluster id, from the token or the first response. It stays 0 for a standalone store."""
         self._token: WatchToken | None = None
         self.answered = False
-        """Whether a response has been received. If so, the next query may wait for changes."""
+        """Whether the first response has arrived. Only later queries may wait for changes."""
         if isinstance(after, int) and not isinstance(after, bool) and 0 <= after < _END:
             self._token = WatchToken(0, after, 0)
         elif after is not None:

@@ -79,8 +79,8 @@ class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
     """Fingerprint of the cluster key that the credential was created with."""
     ticket_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
-    """Fingerprint that is sent in datagrams. It differs from `key_print`, but also depends only on
-    the cluster key.
+    """A second fingerprint of the cluster key, distinct from `key_print`, that is sent in
+    datagrams.
     """
     ticket: Annotated[bytes, Meta(min_length=1, max_length=255)]
     """The claims, encrypted so that only servers can read them."""
@@ -112,7 +112,7 @@ class RevokedName(NamedTuple):
 
 
 SEEN = b"seen"
-"""Reply to a revocation request. It means that a client has recently used the revoked name."""
+"""Reply to a revocation request if a client has recently used the name being revoked."""
 
 
 def encode_revoked(revoked: Iterable[tuple[str, int, str]]) -> bytes:

@@ -94,7 +94,10 @@ def key_print(key: bytes) -> str:
 
 
 def fingerprint_of(key: bytes | str | os.PathLike[str]) -> str:
-    """Return the fingerprint for a key, a key file or a fingerprint. Raises ConfigError."""
+    """Return the fingerprint of a key or key file. Raises ConfigError.
+
+    If `key` is already a fingerprint, return it in lower case.
+    """
     if isinstance(key, str) and _FINGERPRINT.fullmatch(key) and not os.path.exists(key):
         return key.lower()
     found = load_key(key)

@@ -198,10 +198,8 @@ class Execution:
     def emit_pending_signals(self, last: str = "") -> None:
         """Emit the pending stock signals for all SKUs after `last`.
 
-        The signals are stored in their own ledger rows, as expiries are.
-
-        Protocol 1 limited each command to signals for 1,000 items, so other items may still have a
-        signal pending.
+        Signals can be pending because protocol 1 emitted them for at most 1,000 items per command.
+        Like expiries, these signals are stored in their own ledger rows.
         """
         more = True
         while more:

@@ -156,15 +156,16 @@ class StateMachine:
         self._changed = False
         """Whether an entry was applied since the last flush.
 
-        A transaction may not be open yet, because it begins only with the first write.
+        This can be true without an open transaction, because a transaction begins only with the
+        first database write.
         """
         self._written_ahead = 0
         """Number of rows already written in the open transaction."""
         self._checkpointing = False
         """Whether a checkpoint is running.
 
-        A transaction that stayed open during the checkpoint would stop SQLite from resetting the
-        write-ahead log.
+        During a checkpoint, ledger rows are not written ahead of the flush. Doing so would keep a
+        transaction open, and stop SQLite from resetting the write-ahead log.
         """
         self._changes_checkpointed = 0
         self._digest: Digest | None = None
@@ -378,11 +379,10 @@ class StateMachine:
 
     @property
     def voters(self) -> tuple[int, Ballot, VoterSet] | None:
-        """The current voter set, as (index, ballot, voters).
+        """The current voter set as (index, ballot, voters), or None if it is unknown.
 
-        The index and ballot identify the log entry that set the voters. The property is None if no
-        voters were set. It is also None for an older file that does not record its voters (see
-        `learn_voters`).
+        The index and ballot identify the log entry that set the voters. The set is unknown before
+        the first such entry, and in older files that do not record it (see `learn_voters`).
         """
         index, ballot, voters = self._voters
         return None if voters is None else (index, ballot, voters)
@@ -407,8 +407,9 @@ class StateMachine:
             self._voters = self.position.index, self.position.ballot, voters
 
     def skip_numbers(self, now_us: int) -> None:
-        """After a restore, skip all seqs and ids that the original cluster may have issued by
-        `now_us`.
+        """After a restore, skip the seqs and ids that the original cluster may have issued.
+
+        `now_us` is the current time, which is used to estimate how many it issued.
         """
         limits = (
             self.cluster_settings.limits
@@ -713,10 +714,12 @@ class StateMachine:
     def checkpointer(self) -> Callable[[], Position]:
         """Flush, and return a function that checkpoints the database in a worker thread.
 
-        The function returns the log position that the database file durably contains, not counting
-        the write-ahead log. Log entries up to that position are no longer needed. Normally this is
-        the current position. While readers still use an older state, it is an older position
-        (initially `ORIGIN`). For an in-memory store, everything that was applied counts as durable.
+        The function returns the log position that is durable in the main database file, without the
+        write-ahead log. Log entries up to that position are no longer needed.
+
+        The result is normally the current position, and always is for an in-memory store. Readers
+        of an older state can hold back the checkpoint, in which case the result is an earlier
+        position (initially `ORIGIN`).
 
         If the function raises StorageError, every further call to the machine fails.
         """

@@ -20,7 +20,7 @@ from distinv.inventory.state.cells import ItemCell
 UNITS_SINCE = 3
 """The protocol version that introduced the rules for unit changes."""
 _SCALES = 256
-"""Number of values reserved for the scale in `CountLineRow.measure` (the lowest byte)."""
+"""Radix for packing the scale into the lowest byte of `CountLineRow.measure`."""
 
 
 def converted_reorder_point(

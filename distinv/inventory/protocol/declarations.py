@@ -61,19 +61,19 @@ class OfReservation(msgspec.Struct, frozen=True):
 
 
 class OfStocktake(msgspec.Struct, frozen=True):
-    """Refers to all stock at the location of an existing stocktake."""
+    """Target that covers all stock at the location of an existing stocktake."""
 
     id: int
 
 
 class NewStocktake(msgspec.Struct, frozen=True):
-    """Refers to all stock at the location where a stocktake is being opened."""
+    """Target that covers all stock at the location where a stocktake is being opened."""
 
     location: str
 
 
 class OfCommand(msgspec.Struct, frozen=True):
-    """Refers to the stock that was moved by the command with this seq."""
+    """Target that covers the stock moved by the command at `seq`."""
 
     seq: int
 
@@ -93,7 +93,7 @@ class Across(Enum):
     IN_PARTS = auto()
     """The command is split, and each partition applies its part exactly once. This is not atomic.
 
-    Operations with a precondition (an `if_...` field) cannot be split and are rejected.
+    If the operation has a precondition (an `if_...` field), the command is rejected instead.
     """
     AS_ORDER = auto()
     """The command is applied atomically, by a two-phase commit that uses reservations."""

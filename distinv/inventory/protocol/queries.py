@@ -405,9 +405,10 @@ class History(ArrayStruct, frozen=True, tag=12):
     end_checksum: int | None = None
     """The `row_checksum` of the last row at or before `end`.
 
-    `start_checksum` is the corresponding checksum for the requested start position. `end_checksum`
-    is None if the server has not reached the start position. Both checksums are None if the server
-    uses protocol 2.
+    It is None if the server has not reached the requested start position.
+
+    `start_checksum` is the equivalent for the start position. A protocol 2 server sends neither
+    checksum.
     """
     lost: bool = False
     """Whether the requested position was lost when the cluster was restored from a backup."""

@@ -81,7 +81,7 @@ def check_version(value: object) -> None:
 
 
 def check_number(reason: Reason, value: object) -> None:
-    """Validate an id or seq, which starts at 1. Raises InvalidRequest with the reason `reason`."""
+    """Raise InvalidRequest with `reason` unless `value` is a valid id or seq (at least 1)."""
     if type(value) is not int or not 1 <= value < 2**63:
         raise error_of(reason, _show(value))
 

@@ -1,7 +1,8 @@
 """Forward-compatible decoding of messages from servers of a later release.
 
-A later release may append fields to a struct or add members to an optional union. The structs
-reject both, because the store needs strict decoding. Clients use this module to ignore them.
+A later release may append fields to a struct or add members to an optional union. Normal decoding
+rejects such additions, because the store must be strict. Clients use this module to ignore the
+additions instead.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
 """Explicit idempotency keys, which are remembered for `Limits.keys_kept_us` of log time.
 
-The ledger records each key with its command. From protocol 3 on, a key is looked up there through
-`ledger_index`, so the number of keys is limited only by the disk.
+The ledger records each key with its command. From protocol 3 on, keys are looked up in the ledger
+through `ledger_index`, so their number is limited only by the disk.
 
-The table `keys` holds a second, replicated copy of a key in three cases: before protocol 3, while
-`Limits.keys_max` is set and keys must be counted, and before the log has a time. Its rows are never
-evicted early; when it is full, new keys are rejected. Each log entry expires only a bounded number
-of rows, so that an idle week does not stall the next command.
+A key is also stored in the replicated table `keys` if the protocol is older than 3, if
+`Limits.keys_max` is set (to count the keys), or if the log has no timestamp yet.
+
+A full table rejects new keys instead of evicting old ones early. Each log entry expires only a
+bounded number of rows, so that the first command after an idle week does not stall.
 """
 
 from __future__ import annotations
@@ -35,8 +36,8 @@ class KeyRow(NamedTuple):
 def keys_forgotten_to(database: sqlite3.Connection, state: StoreState) -> int:
     """Return the seq after which all keys are still stored.
 
-    Older files do not record this seq. Keys expire in order, so it can be derived from the oldest
-    key.
+    For older files that do not record this value, return the seq just before the oldest stored key.
+    This works because keys expire in order.
     """
     if state.keys_forgotten_to is not None:
         return state.keys_forgotten_to
@@ -79,7 +80,7 @@ class KeyTable:
         """Pending change to the state digest."""
         self.new: dict[str, KeyRow] = {}
         self._due: KeyRow | None = None
-        """The expired row that the last call to `get` skipped, if any."""
+        """The row that the last call to `get` found but ignored because it had expired, if any."""
         self._filter = KeyFilter(database, state.keys)
         self.due_us = self._read_due()
         """Time at which the oldest key is due and `expire` must be called."""
@@ -122,7 +123,9 @@ class KeyTable:
         return None
 
     def pin_expired(self, now_us: int) -> None:
-        """Keep the keys that have expired by now from returning under a longer `keys_kept_us`."""
+        """Record the current expiry cutoff, so that raising `keys_kept_us` cannot revive expired
+        keys.
+        """
         self.expired_us = max(self.expired_us, now_us - self._limits.keys_kept_us)
 
     def put(self, row: KeyRow) -> None:

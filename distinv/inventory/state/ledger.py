@@ -16,7 +16,7 @@ from distinv.inventory.state.tables import Tables
 
 _LAST_LINE = 1 << 40
 _BLOCK_LINES = 6
-"""Cost of decompressing a block to read one record, in lines."""
+"""Cost of decompressing a block, expressed as the equivalent number of scanned lines."""
 
 
 def ledger_page(tables: Tables, query: LedgerQuery, last_seq: int, limits: Limits) -> LedgerPage:
@@ -167,9 +167,9 @@ class _Chain:
                 yield record
 
     def records(self, first: int, last: int, most: int) -> list[Record] | None:
-        """Return this SKU's ledger records, from `last` down to `first`.
+        """Return this SKU's ledger records with seqs from `first` to `last`, newest first.
 
-        Give up and return None after scanning about `most` lines.
+        Return None if that would require scanning more than about `most` lines.
         """
         found: list[Record] = []
         most += self._reader.blocks_read * _BLOCK_LINES
@@ -183,7 +183,8 @@ class _Chain:
     def _jump(self, last: int) -> None:
         """Skip ahead to the record at seq `last`, if possible.
 
-        This works only if a single level is being read and that record changed the level.
+        Skipping requires that only one level is being read, and that the record is part of that
+        level's history.
         """
         if len(self._heads) == 1:
             record = self._reader.record(last)

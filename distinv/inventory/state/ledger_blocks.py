@@ -1,8 +1,9 @@
 """Storage of the ledger's command rows: compressed blocks, followed by a tail of single rows.
 
-The table `ledger_blocks` holds the oldest rows, and the table `ledger` holds the rest. A busy
-server writes most rows directly into blocks. A quiet one collects them in `ledger` until they fill
-a block. The same mechanism gradually converts the rows of an earlier release, which has no blocks.
+The table `ledger_blocks` holds the oldest rows, and the table `ledger` holds the tail. A busy
+server writes most rows directly into blocks. A quiet server collects rows in the tail until they
+fill a block. A store from a release without blocks starts as one long tail, which is gradually
+converted to blocks.
 
 Block boundaries are not replicated, so they may differ between servers.
 """
@@ -27,11 +28,11 @@ Row: TypeAlias = tuple[int, int, str, bytes]
 FIRST_SEQ, LAST_SEQ = -(2**63), 2**63 - 1
 """Bounds that include every row, even those of a damaged store."""
 _BLOCK_BYTES = 24 << 10
-"""Size of the effects that closes a block early, so that reading one row stays cheap."""
+"""A block ends early once its effects reach this size, so that reading one row stays cheap."""
 _INFLATED_BYTES_MAX = 1 << 30
 _CONVERT_ROWS = 512
 _CONVERT_BYTES = 256 << 10
-"""Rows and bytes of the tail that one write converts at most, which takes about 4 ms."""
+"""Limits on how much of the tail one write converts to blocks (about 4 ms of work)."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Row]).decode
@@ -39,7 +40,7 @@ _TAIL = "SELECT seq, time_us, actor, body FROM ledger"
 
 
 class LedgerReader:
-    """Reads command rows from a store of any schema. The store must not change during its use."""
+    """Reader of command rows, for any schema version. Do not modify the store while using it."""
 
     __slots__ = ("_block", "_database", "_has_blocks", "blocks_read")
 
@@ -114,7 +115,9 @@ class LedgerWriter:
         self._database = database
         self._block_rows = block_rows
         self._tail_rows = block_rows
-        """Number of rows in the tail. A full block stands for an unknown or larger number."""
+        """Number of rows in the tail. If it equals `block_rows`, the true number is unknown or may
+        be larger.
+        """
         self._tail_bytes = 0
 
     def append(self, rows: list[Row]) -> None:
@@ -128,7 +131,7 @@ class LedgerWriter:
         return rows >= self._block_rows or size >= _BLOCK_BYTES
 
     def _write_blocks(self, new: list[Row]) -> list[Row]:
-        """Move rows of the tail and of `new` into blocks, and return the rest of `new`."""
+        """Pack the tail and then the `new` rows into full blocks. Return the new rows left over."""
         tail, complete = self._read_tail(new)
         rows = tail + new if complete else tail
         blocks, start, size = [], 0, 0
@@ -145,7 +148,9 @@ class LedgerWriter:
         return new[max(0, start - len(tail)) :]
 
     def _read_tail(self, new: list[Row]) -> tuple[list[Row], bool]:
-        """Return the oldest rows of the tail, and whether these are all of its rows."""
+        """Return the oldest rows of the tail, and a flag that is true if the whole tail was
+        read.
+        """
         # Convert more than is being added, so that the conversion always finishes.
         rows_left = max(_CONVERT_ROWS, self._block_rows) + len(new)
         bytes_left = _CONVERT_BYTES + sum([len(row[3]) for row in new])

@@ -29,7 +29,7 @@ from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 SHARDS = 256
 GENERATION_BITS = 22
 _HASH = Struct(">i")
-"""With 32 bits, a lookup in a full generation finds a false candidate once in 1,000 times."""
+"""A 32-bit hash. About one in 1,000 lookups in a full generation hits a collision."""
 _ENTRY = Struct(">iq")
 """A hash and a seq. The first byte of the hash selects the shard."""
 _SHARD_HASHES = 1 << 24
@@ -85,7 +85,7 @@ class HashIndex:
         yield from self._in_memory(digest, first, last, newest_first=False)
 
     def may_contain(self, text: str) -> bool:
-        """Return False if there is no candidate. This is the fast path for a new key."""
+        """Return whether the index may contain `text`. This quickly rules out new keys."""
         digest = _hash(text)
         if digest in self._shards[digest[0]]:
             return True
@@ -140,7 +140,7 @@ class HashIndex:
             self.generations = sorted({*self.generations, *(row[0] for row in rows)})
 
     def replay_step(self, shard: int, entries: bytes) -> None:
-        """Repeat a step's effect on the shards in memory."""
+        """Replay a stored step in memory: add its entries to the shards, then empty `shard`."""
         if len(entries) % _ENTRY.size:
             raise StorageError(f"the store is damaged: a step of {self._table} is incomplete")
         shards, size = self._shards, _ENTRY.size
@@ -149,7 +149,7 @@ class HashIndex:
         shards[shard] = bytearray()
 
     def shrink_oldest_generation(self) -> None:
-        """Delete one shard's worth of the oldest generation's rows."""
+        """Delete about 1/256 of the oldest generation's rows (the hash range of one shard)."""
         generation, rows = self.generations[0], f"FROM {self._table} WHERE generation = ?"
         (low,) = self._database.execute(f"SELECT min(hash) {rows}", (generation,)).fetchone()
         if low is None:
@@ -207,7 +207,9 @@ class LedgerIndex:
         return True
 
     def drop_keys_until(self, time_us: int) -> None:
-        """Delete part of the oldest generation of keys, if none is newer than `time_us`."""
+        """Delete part of the oldest key generation, provided that all its keys date from `time_us`
+        or earlier.
+        """
         if len(self.keys.generations) > 1:
             end = (self.keys.generations[0] + 1) << GENERATION_BITS
             newest = LedgerReader(self._database).last_record(end - 1)

@@ -44,8 +44,8 @@ def _position_of(line: Line) -> HistoryPosition:
 def former_unit_key(sku: str, unit: str, scale: int) -> bytes:
     """Return the `ledger_references` key for a unit and scale that an item used to have.
 
-    The key finds the commands that changed this unit or scale, or that deleted the item. The key is
-    of type bytes, so it never collides with a user's reference. NUL is a safe separator because
+    A command is indexed under this key if it replaced that unit or scale, or deleted the item. The
+    key is `bytes`, so it never collides with a user's reference. NUL is a safe separator because
     SKUs and units never contain it.
     """
     return f"{sku}\0{unit}\0{scale}".encode()
@@ -144,7 +144,9 @@ class LedgerTable:
         self._former_units[sku].pop()
 
     def had_other_unit(self, sku: str, unit: str, scale: int, since: int) -> bool:
-        """Return whether the item has had a different unit or scale at or after seq `since`."""
+        """Return whether the item's unit or scale differed from the given values at any time from
+        seq `since` on.
+        """
         own = former_unit_key(sku, unit, scale)
         if any(key != own and seq >= since for key, seq in self._former_units.get(sku, ())):
             return True

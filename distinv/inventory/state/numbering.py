@@ -5,9 +5,9 @@ Applications may still remember those numbers. If the restored cluster issued th
 shopping cart could commit another customer's reservation. The restored cluster therefore skips
 these numbers, and reports them as lost.
 
-It is not known how many numbers the original cluster issued, and earlier restores may have issued
-more. The clock provides an upper bound. Numbering resumes at the value that a very busy cluster
-would have reached if it had been running since `_EPOCH_US`.
+The backup does not show how many numbers were issued after it, whether by the original cluster or
+by previously restored clusters. The clock provides an upper bound: numbering resumes at the value
+that a very busy cluster would have reached by running since `_EPOCH_US`.
 """
 
 from __future__ import annotations
@@ -27,21 +27,19 @@ Higher rates would use up the ids sooner. With these rates, a partitioned invent
 reservation ids until the year 2152.
 """
 _FALLBACK = 1_000_000
-"""Number of seqs or ids to skip if the clock-based estimate is too low, which means the clock is
-wrong.
-"""
+"""Number of seqs or ids to skip when a wrong clock makes the time-based estimate too low."""
 _MARGIN = 1_000
 """Number of seqs at the end of a skipped range that are not reported as lost.
 
-This lets callers ask for recent history with an expression such as `seq - 100`, even right after a
-restore.
+Callers often request recent history from a position such as `seq - 100`. Right after a restore,
+that position is in the skipped range, and would be reported as lost without this margin.
 """
 
 
 class Skip(msgspec.Struct, frozen=True, array_like=True):
     """The range of numbers skipped by one restore.
 
-    New seqs, reservation ids and stocktake ids start above `seq`, `reservation` and `count`.
+    `seq`, `reservation` and `count` are the highest skipped seq, reservation id and stocktake id.
     """
 
     after_seq: int

@@ -271,7 +271,11 @@ class Tables:
         )
 
     def _load_both(self, sku: str, location: str) -> tuple[Any, ...] | None:
-        """Load an uncached item and its level in one statement, and return the level's row."""
+        """Load an uncached item and its level at `location` with a single SQL query.
+
+        Cache the item and return the level's row. Return None if the item is already cached or does
+        not exist.
+        """
         if sku in self._items or sku in self._old_items:
             return None
         row = self.read(_SELECT_BOTH, (location, sku))
@@ -361,8 +365,9 @@ class Tables:
     ) -> None:
         """Undo one stock change. `was` holds the level's previous `version` and `chain`.
 
-        The caller passes the original item and location cells, because the item or location may
-        have been deleted and recreated since the change.
+        The level is reattached to `item` and `location`, the cells that it had at the time of the
+        change. It may point to other cells by now, if its item or location was deleted and
+        recreated.
         """
         cell, on_hand, reserved, committed = shift
         cell.item, cell.location = item, location
@@ -449,9 +454,9 @@ class Tables:
     def trim(self) -> None:
         """Evict the least recently used cells. The caller must not hold references to any cell.
 
-        The cache has two generations. When the young generation is full, it replaces the old one,
-        which is evicted. Evicted cells are freed gradually, because freeing them all at once takes
-        about 50 ms.
+        The cache has a young and an old generation. When the young generation is full, the old
+        generation is evicted and the young generation takes its place. Evicted cells are freed
+        gradually, because freeing them all at once takes about 50 ms.
         """
         most = self._limits.levels_cached // 2
         if self._level_count > most or len(self._items) > most:
