@@ -1,15 +1,18 @@
 """Choice of the voter set, as a pure function of the leader's view of the cluster.
 
-The number of voters is odd, at most `voters_max`, and otherwise as large as the eligible servers
-allow. Current voters are eligible, and so are learners that have kept up for a while. A voter that
-has been gone for a long time is replaced, or dropped if there is no replacement, but dropping it
-never takes the set below `voters_min`.
+The set is as large as possible, but its size is odd and at most `voters_max`. Current voters are
+eligible, and so are learners that have kept up for a while.
+
+A voter that has been gone for a long time is replaced. If there is no replacement, the voter is
+dropped, unless that would leave fewer than `voters_min` voters.
 
 When the set shrinks, unhealthy servers (silent or lagging) lose their votes first, because each
-unhealthy voter reduces the number of tolerated failures by one. For example, if one of five servers
-is down and another is removed, the three remaining voters tolerate a further failure only if all
-three are healthy. Among equals, the lowest ids stay. As long as the size of the set does not
-change, a short silence never costs a server its vote, so restarts are harmless.
+unhealthy voter reduces the number of tolerated failures by one. For example, a set that shrinks
+from five voters to three can tolerate a failure only if it keeps three healthy servers. Among
+equally healthy servers, the lowest ids stay.
+
+As long as the size of the set does not change, a short silence never costs a server its vote, so
+restarts are harmless.
 """
 
 from __future__ import annotations

@@ -1,16 +1,17 @@
 """Cluster bootstrap: how uninitialized servers form a cluster without any configuration.
 
-A proposal consists of a cluster id and a voter set, and becomes the first entry of the log. Each
-server durably accepts at most one proposal at a time, and durably and permanently rejects every
-other proposal that it is offered. The cluster exists once a majority of the proposed set has
-accepted, regardless of which server notices first, so any acceptor can finish the work of a
-proposer that crashed. A server abandons an accepted proposal only when so many of the proposed
-voters have permanently rejected it that it can never win.
+A proposal consists of a cluster id and a voter set, and becomes the first entry of the log. A
+server accepts at most one proposal at a time, and permanently rejects any other that it is offered.
+Both decisions are durable.
 
-Before it proposes, a server listens for an existing cluster for a whole discovery window, unless
-all expected servers are present and the proposal needs the consent of others. The window advances
-only while the server is running and announcing itself: not before its id is durable, and not while
-its process is paused.
+The cluster exists as soon as a majority of the proposed voters has accepted. Any of them may be the
+first to notice, so any acceptor can finish the work of a proposer that crashed. A server abandons
+an accepted proposal only when rejections have made a majority impossible.
+
+Before it proposes, a server listens for an existing cluster for a whole discovery window. The
+window advances only while the server is announcing itself, which requires a durable id and a
+process that is not paused. The server skips the window if all expected servers are present and it
+cannot form the cluster without their consent.
 
 This state machine does no I/O. `Node` makes its records durable before sending its responses.
 """
@@ -35,8 +36,8 @@ servers propose at once.
 """
 _DOUBLINGS_MAX = 12
 _WINDOW_STEPS = 6
-"""The discovery window is counted in this many steps, so that a paused process cannot skip the
-whole window.
+"""Number of steps in the discovery window. The window advances one step at a time, so a pause of
+the process uses up only one step instead of the whole window.
 """
 
 
@@ -111,7 +112,7 @@ class Bootstrap:
         now: int,
         joins: int = 0,
     ) -> None:
-        """If a cluster is already known to exist, `joins` is its id."""
+        """`joins` is the id of the existing cluster to join, or 0 if none is known."""
         self._self_id = self_id
         self._server_name = server_name
         self._cluster_name = cluster_name
@@ -135,7 +136,9 @@ class Bootstrap:
         self._propose_at = now + self._step_us
         """Time of the next attempt to propose, or of the next step of the discovery window."""
         self._abandoned = 0
-        """Number of proposals that this server has abandoned since a peer last discovered it."""
+        """Number of abandoned proposals, which determines the backoff. It is reset when a peer
+        newly discovers this server.
+        """
         self._backoff_until = now
         """Earliest time of the next proposal. Rapid retries would fill up the list of rejected
         proposals.
@@ -316,8 +319,8 @@ class Bootstrap:
         """Take the next bootstrap step: resend a proposal, keep waiting for peers, or propose a
         cluster.
 
-        `announces` is true if this server is sending beacons. An existing cluster would respond to
-        those beacons.
+        `announces` is true if this server is sending beacons. The discovery window advances only
+        then, because an existing cluster needs a beacon to respond to.
         """
         if self.accepted is not None:
             if now < self._offer_at:

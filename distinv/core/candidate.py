@@ -213,9 +213,9 @@ class Candidate:
     def _sets_of(self, promise: Promise) -> VoterSets:
         """Return the voter sets in which the candidate needs a majority.
 
-        The sets come only from `promise`, never from older logs. An old set is no longer needed
-        once the next set is committed. Any server may report that commit, but the index and ballot
-        of the entry must match exactly.
+        The sets come only from `promise`, never from older logs. A set is left out if any server's
+        promise reports that the next set is committed. Such a report counts only if it names the
+        same entry, by both index and ballot.
         """
         committed = [
             (each.index, each.ballot)
@@ -393,7 +393,9 @@ class Candidate:
             self._retry_at += node.timing.retry_us
 
     def _send_heartbeats(self) -> None:
-        """Send heartbeats, so that no other election starts while the pull progresses."""
+        """Send heartbeats, so that no other election starts while this candidate pulls missing
+        entries.
+        """
         node = self._node
         self._heartbeat_at = node.now + node.timing.heartbeat_us
         for peer in node.other_voters():

@@ -1,15 +1,16 @@
 """A server's wall clock, the log time, and the rule for when a leader may trust its clock.
 
-All expiry is based on log time, so a single wrong clock must not be able to move it. A leader takes
-timestamps from its clock only when the clocks of a majority of *all* voters, including its own, are
-known to be close to it. Promises and acknowledgements carry the clock readings. Otherwise log time
-advances independently of the wall clock (see `LogTime`).
+All expiry is based on log time, so a single wrong clock must not be able to move it. A leader
+therefore compares its clock with the readings that voters send in promises and acknowledgements. It
+takes timestamps from its clock only if a majority of *all* voters, counting itself, is known to
+agree. Without that majority, log time advances independently of the wall clock (see `LogTime`).
 
-Each clock is stored as an offset from this process's monotonic clock, which cannot be set. When any
-clock is set, locally or on a peer, only that clock starts to disagree, and the information about
-the other clocks stays valid. One disagreeing voter is not enough to distrust the leader's clock,
-and a silent voter is no reason to trust it: if a leader disagrees with the only follower that has
-responded so far, either of them may be wrong.
+A silent voter counts neither for nor against the leader's clock. For example, if only one follower
+has responded and it disagrees with the leader, either clock may be the wrong one.
+
+Each clock is stored as an offset from this process's monotonic clock, which cannot be set. Setting
+a local or remote wall clock therefore changes only that clock's offset, and the other offsets stay
+valid.
 """
 
 from __future__ import annotations

@@ -3,13 +3,13 @@
 Clusters are never merged. A cluster that holds a client command always survives. If both clusters
 are unused, the cluster with the higher id dissolves.
 
-To dissolve a cluster, the leader appends a final entry. Once that entry is committed, every later
-leader has it, and no leader appends a command after it. No acknowledged command is therefore lost.
-Before the commit, a new leader may truncate the final entry like any other entry.
+To dissolve a cluster, the leader appends a final entry. Until it is committed, a new leader may
+truncate it like any other entry. Once it is committed, every later leader has it and appends no
+command after it, so no acknowledged command is lost.
 
-A server leaves the cluster when it has applied the final entry. The runtime then archives the data
-directory and starts the server afresh. The leader first waits until it has told all reachable
-followers that the entry is committed.
+A follower leaves the cluster when it has applied the final entry. The leader also waits until it
+has told all reachable followers that the entry is committed. When a server leaves, the runtime
+archives its data directory and starts it afresh.
 """
 
 from __future__ import annotations

@@ -68,8 +68,8 @@ class Follower:
         """Schedule a fallback campaign, in case the election plugin produces no leader.
 
         If another server is already campaigning, this server waits until that campaign times out.
-        The more often a server has waited, the sooner it campaigns afterwards. Otherwise servers
-        that cannot win could block a better candidate forever.
+        Each such wait shortens the delay before its own campaign, so that servers that cannot win
+        do not block a better candidate forever.
         """
         node = self._node
         campaign_at = self._watchdog_from(node.now + grace_us)
@@ -213,7 +213,8 @@ class Follower:
     def _extend_candidate_time(self) -> None:
         """Restart the wait for the candidate once this server's promise is durable.
 
-        The promise is only sent at that point, so the candidate could not have used it earlier.
+        The promise is not sent until it is durable, so the time spent writing it must not count
+        against the candidate.
         """
         node = self._node
         if self._promise_pending and node.promise_write_id <= node.durability.durable_write_id:

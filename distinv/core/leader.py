@@ -60,8 +60,9 @@ Commands accumulate while a write is in progress. More concurrent writes would o
 smaller batches.
 """
 _MIN_TENURE_WRITES = 8
-"""A new leader with a majority keeps its ballot for at least the time of this many disk writes,
-even if a follower rejects that ballot.
+"""Minimum time for which a new leader keeps its ballot, measured in disk writes.
+
+The minimum applies when a majority accepts the ballot but some follower rejects it.
 """
 
 
@@ -508,10 +509,10 @@ class Leader:
     def _has_quorum_without_lost(self) -> bool:
         """Return whether the leader has a quorum, not counting followers that lost their links.
 
-        Such a follower may have restarted from an older copy of its disk. To detect this, the
-        leader reminds the follower of what it has acknowledged. A follower that has lost data then
-        gives up its vote and takes a new id. Giving the vote to the new id requires a quorum, so
-        the leader sends the reminder only if it has a quorum.
+        Such a follower may have restarted from an older copy of its disk. The leader tests this by
+        reminding the follower of what it has acknowledged, but only if the other servers form a
+        quorum. They are needed because a follower that has lost data takes a new id, and only a
+        quorum can make that id a voter.
         """
         certain = [
             peer
@@ -600,12 +601,13 @@ class Leader:
         """Return whether a new server has replaced the peer, so that the leader need not wait for
         it.
 
-        A peer counts as replaced if it is silent and exactly one newer server has the same name.
-        For example, a container without a volume keeps its name but gets a new id when it restarts.
+        This happens when a container without a volume restarts: it keeps its name but gets a new
+        id. The peer counts as replaced if it is silent and exactly one newer server has the same
+        name.
 
-        If the new server joined with an empty log, the peer counts as replaced at once. Otherwise
-        the names may match by coincidence, so the leader first gives the peer time to restart. A
-        wrong guess is harmless, because the peer can return as a learner.
+        If the new server joined with a non-empty log, the names may match by coincidence, so the
+        leader first gives the peer time to restart. A wrong guess is harmless, because the peer can
+        return as a learner.
         """
         progress, name = self._peers.get(peer), self.name_of(peer)
         if progress is None or self.reaches(peer):

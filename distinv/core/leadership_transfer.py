@@ -105,8 +105,8 @@ class LeadershipTransfer:
     def begin_for_better_clock(self) -> None:
         """Transfer leadership to a server whose clock agrees with a majority, if there is one.
 
-        A server that is about to leave would hand leadership straight back. The leader therefore
-        first waits to learn which servers are leaving.
+        Do nothing until the leader knows which servers are leaving. Otherwise it might choose a
+        leaving server, which would hand leadership straight back.
         """
         node = self._node
         sets = node.sets

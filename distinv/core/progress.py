@@ -35,9 +35,7 @@ class FollowerProgress:
     sent: int = 0
     """Last index sent during catch-up."""
     covered: int = 0
-    """Index of the last entry that was resent to the follower, if all missing entries fit in one
-    message.
-    """
+    """Last index of the most recent resend that caught the follower up in a single message."""
     in_ballot: bool = False
     """Whether the follower has stored the leader's ballot on disk. A promise or any other response
     in this ballot proves that it has.

@@ -33,8 +33,8 @@ class Readiness:
         self._sent_at = node.now
         self._timeout_us = 0
         self._tested: tuple[NodeId, ...] = ()
-        """The proposed voter set that the test entry checks. It is remembered even if the leader
-        briefly considers another set.
+        """The proposed voter set for which the test entry was appended. This value is kept even if
+        the leader briefly considers another set.
         """
         self._test_index = 0
         """Index of the test entry. A server that acknowledges it has proved that it can write."""
@@ -53,13 +53,9 @@ class Readiness:
     def probe(self, voters: tuple[NodeId, ...], present: tuple[NodeId, ...]) -> bool:
         """Probe the members of a proposed voter set, and return whether the set is ready.
 
-        The set is ready when these conditions hold:
-
-        - Every new voter has responded and has written an entry.
-        - A majority of the proposed `voters` has responded.
-        - A majority of the `present` voters has responded.
-
-        Only responses since the start of the check count.
+        `voters` is the proposed set and `present` is the current set. The proposed set is ready
+        when a majority of each set has responded, and every new voter has responded and written an
+        entry. Only responses since the start of the check count.
         """
         node, timing = self._node, self._node.timing
         newcomers = set(voters) - set(present)

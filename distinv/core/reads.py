@@ -104,8 +104,8 @@ class ReadIndexRequests:
         self._dequeued = 0
         """Total number of reads that have left the queue."""
         self._in_flight: dict[int, int] = {}
-        """Records, for each unanswered request, how many reads had been queued so far. The response
-        serves only those reads.
+        """Maps each unanswered request to the number of reads queued before it was sent. Its
+        response serves only those reads.
         """
         self._number = 0
         self._sent_at = 0

@@ -5,10 +5,10 @@ earlier changes must be committed. At most two sets are therefore active: the ne
 previous set. (Raft's single-server changes originally lacked the no-op rule; see Ongaro's thesis,
 chapter 4.) A new server remains a learner until it has kept up for a while.
 
-Once a set is committed, the leader appends the set a second time. The second entry proves that the
-first entry is committed. Without this proof, a server that forgot its commit index in a restart
-would need a majority of the old voters again. A removed voter therefore keeps running until a
-majority of the new set knows that the second entry is committed.
+A server can forget its commit index in a restart. If it then cannot tell that the new set is
+committed, it needs a majority of the old voters again. To prevent this, the leader repeats each set
+in a second entry once the set is committed, so that the log itself proves the commit. A removed
+voter keeps running until a majority of the new set knows that this second entry is committed.
 """
 
 from __future__ import annotations
@@ -81,8 +81,8 @@ class Reconfiguration:
         self._requested_votes: dict[NodeId, bool] = {}
         """The changes that operators have requested, by server: True to promote, False to remove.
 
-        A request is forgotten if its server falls silent. A removed server reports its own removal
-        to later leaders, through `HeartbeatAck.abstains`.
+        A request is forgotten if its server falls silent. Later leaders do not inherit the
+        requests, but learn of a removal from the removed server (`HeartbeatAck.abstains`).
         """
 
     # --- requests -----------------------------------------------------------------------------
@@ -370,16 +370,16 @@ class Reconfiguration:
     def wants_to_leave(self, server: NodeId) -> bool:
         """Return whether the server is leaving, or has asked to leave and was told to retry.
 
-        A new leader gives that answer while it is still discovering the learners.
+        A new leader tells servers to retry while it is still discovering the learners.
         """
         return self.is_leaving(server) or (server in self._deferred and not self._settled)
 
     def _abstains(self, server: NodeId) -> bool:
         """Return whether a learner must be left out of automatic promotion.
 
-        An operator may have removed the learner, and only the learner may remember that. The
-        learner is therefore left out until it reports that it may vote, or until an operator asks
-        to promote it.
+        A learner that an operator has removed must not be promoted automatically, but a new leader
+        may not know about the removal. Every learner is therefore left out until it reports that it
+        may vote, or until an operator asks to promote it.
         """
         progress = self._leader.progress_of(server)
         may = progress is not None and progress.abstains is not False

@@ -263,11 +263,12 @@ class Replica(Sequencer):
     def accepts(self, source: NodeId, ballot: Ballot) -> bool:
         """Return whether a ballot from `source` is acceptable.
 
-        The ballot must belong to `source` (invariant 1), and its term must not be too far ahead.
+        The ballot must belong to `source` (invariant 1), and its term must be at most
+        `TERM_JUMP_MAX` above the promised term.
 
-        A new or long-absent server may really be that far behind, so it catches up in steps. If it
-        has no leader, each such ballot raises its promise by `TERM_JUMP_MAX` terms. That promise is
-        for a ballot that no server owns.
+        A new or long-absent server may really be further behind than that, so it catches up in
+        steps. While it has no leader, each ballot that is too far ahead makes it raise its promise
+        by `TERM_JUMP_MAX` terms, to a ballot that no server owns.
         """
         if ballot.node != source:
             return False
@@ -356,7 +357,9 @@ class Replica(Sequencer):
 
     @property
     def abstains(self) -> bool:
-        """Whether this server stays a learner until it is promoted on request or restarted."""
+        """Whether this server opts out of automatic promotion. It does so until an operator
+        promotes it or restarts it.
+        """
         return self._abstains_from is not None
 
     def abstain(self, voters_index: int) -> None:
@@ -381,9 +384,10 @@ class Replica(Sequencer):
     def campaign_us(self) -> int:
         """Time that a campaign may take after the candidate has sent `Prepare`.
 
-        The timeout includes two disk writes, because a voter may have to finish another write
-        before it can store its promise. Backoff does not apply to the time for these writes. If it
-        did, a failed campaign on slow disks could block the other servers for a minute.
+        This is the campaign timeout with backoff, plus the time for two disk writes: a voter may
+        have to finish another write before it can store its promise. The write time is exempt from
+        backoff, so that a failed campaign on slow disks cannot block the other servers for a
+        minute.
         """
         return self.with_writes_us(self.campaigns.with_backoff_us(self.timing.campaign_us), 2)
 

@@ -256,8 +256,8 @@ class Sequencer(ABC):
     def may_fetch_snapshot(self) -> bool:
         """Whether it is safe to fetch another snapshot.
 
-        A new fetch overwrites the header of the previous snapshot. Crash recovery needs that header
-        until the journal has durably recorded the previous snapshot.
+        It is safe once the journal has durably recorded the previous snapshot. Until then, crash
+        recovery needs that snapshot's header, which a new fetch would overwrite.
         """
         return self.snapshot_write_id <= self.durability.durable_write_id
 

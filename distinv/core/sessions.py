@@ -128,8 +128,8 @@ class SessionTable:
         self._nonces = {session.nonce: session.id for session in ordered if not session.closed}
         self._changed: dict[int, None] = {}
         self._newest: Session | None = None
-        """The session that was last marked as used and changed, or None. It need not be marked
-        again.
+        """The session last passed to `_touch`, or None. Consecutive commands of this session skip
+        that call.
         """
         self.due_us = 0
         """Time at which to call `expire`. No session expires earlier."""

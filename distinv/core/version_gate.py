@@ -70,7 +70,7 @@ class VersionGate:
         return responded and not self._expected
 
     def holdouts(self) -> tuple[Holdout, ...]:
-        """Return the members that keep `protocol` below this server's own version."""
+        """Return the members that are not known to support this server's protocol version."""
         return tuple(
             Holdout(self._name_of(server), protocol, self._leader.reaches(server))
             for server, protocol in self._versions()

@@ -70,9 +70,9 @@ class AdminRequests:
     ) -> events.VoteChange | events.TransferLeadership | Revocation | KeyDrop | None:
         """Handle an admin request, and return the resulting core event or log command, if any.
 
-        `term` is the current term if the cluster uses a shared log. Every revocation ends that
-        term, even if the revocation changes nothing. An older request that is still pending on
-        another server then has an outdated term, so it cannot take effect.
+        `term` is the current term if the cluster uses a shared log. In that case, even a revocation
+        that changes nothing is appended, because it ends the term. Ending the term cancels any
+        older request that is still pending on another server.
         """
         if self.denies(client, request, view):
             return None

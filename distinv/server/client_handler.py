@@ -382,9 +382,9 @@ class ClientHandler:
     def on_leadership(self, serving: bool) -> None:
         """Handle a leader change, which may have dropped submitted commands from the log.
 
-        Clients keep waiting, because the new leader may still commit their commands. If this server
-        starts serving, it has already applied every entry that survived. The commands that are
-        still waiting can then never commit, so they are rejected.
+        If this server is not serving, clients keep waiting, because the new leader may still commit
+        their commands. If it is serving, it has applied every entry that survived the change. Any
+        command that is still waiting must have been dropped, so it is rejected.
         """
         self.in_log.clear()
         self.permissions.revoking.clear()

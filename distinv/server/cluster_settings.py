@@ -1,9 +1,11 @@
 """Cluster settings: the protocol version and shared limits, recorded in the log.
 
-Once all servers support the settings, the leader appends a `ClusterSettings` ahead of its next
-commands. The settings therefore change at a single log position, and a cluster without commands has
-no such entry. An operation of a newer protocol is accepted only after that protocol's
-`ClusterSettings` has been applied.
+The settings change at a single log position, marked by a `ClusterSettings`. Once all servers
+support the new settings, the leader appends them together with its next commands, ahead of those
+commands. A cluster that never receives a command records no settings.
+
+An operation of a newer protocol is accepted only after that protocol's `ClusterSettings` has been
+applied.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ CLUSTER_SETTINGS_SINCE = 2
 """First protocol version that allows cluster settings in the log."""
 
 _COMMAND_SINCE: dict[type, int] = {Revocation: REVOCATIONS_SINCE, KeyDrop: KEY_DROPS_SINCE}
-"""Log commands that must follow the `ClusterSettings` of a certain protocol version."""
+"""The protocol version that must be in effect before each type of command may enter the log."""
 
 
 class SettingsProposer:
@@ -54,12 +56,12 @@ class SettingsProposer:
     ) -> list[LogCommand]:
         """Return `commands`, preceded by new cluster settings if the settings must change.
 
-        An unreachable member may have been downgraded since it last reported its protocol. The
-        leader therefore relies on that report only if `needed` is true, which means that an
-        operation is waiting for a newer protocol.
+        `needed` means that an operation is waiting for a newer protocol. Only then does the leader
+        trust the version that an unreachable member last reported, because the member may have been
+        downgraded since.
 
-        The gate may have closed since a command was accepted. A command that the resulting protocol
-        does not allow is reported as not appended, and its client retries.
+        The version gate may have closed after a command was accepted. If the resulting protocol
+        does not allow the command, it is reported as not appended, and its client retries.
         """
         node, present = self._node, machine.cluster_settings
         first = present.protocol < CLUSTER_SETTINGS_SINCE

@@ -83,7 +83,9 @@ class LeadershipView(msgspec.Struct, frozen=True):
     """The newest protocol version that all servers support. Valid only while serving."""
     holdouts: tuple[Holdout, ...] = ()
     discovering: bool = False
-    """Whether `protocol` is held back only because this server may not know all servers yet."""
+    """Whether the only obstacle to a newer `protocol` is that some servers may still be
+    undiscovered.
+    """
 
     def explain_protocol(self, what: str, needed: int) -> str | None:
         """Return an error message explaining why the cluster cannot use protocol `needed` yet.

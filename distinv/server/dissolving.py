@@ -4,9 +4,9 @@ Before a leader dissolves its cluster (`core/dissolution.py`), it must know that
 is alive. Beacons do not prove this, because they can be replayed. After seeing the other cluster
 for a while, the leader therefore sends a probe and trusts only the reply.
 
-After a dissolution, each server starts over, but remembers its old cluster. A server that was down
-during the dissolution would otherwise wait for that cluster forever. Its former peers now notify it
-instead. It accepts the notification only if it has no leader and no client data.
+A server that was down during a dissolution could wait for its old cluster forever. To prevent this,
+the other servers remember the old cluster when they start over, and notify the returning server.
+The returning server accepts the notification only if it has no leader and no client data.
 """
 
 from __future__ import annotations

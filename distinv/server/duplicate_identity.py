@@ -12,9 +12,10 @@ do but a replayed datagram cannot. Each process that receives a reply decides in
 - If the two times are indistinguishable (for example, both processes are still checking), the
   process with the higher boot number stops.
 
-The other process keeps running and logs an error. The comparison is uncertain by one round trip.
-Two processes that started within that interval without seeing each other may both stop, which is
-safe, but they never both keep running.
+A process that keeps running logs an error.
+
+The times are accurate only to one round trip. If two processes started less than a round trip apart
+without seeing each other, both may stop, which is safe. At least one of them always stops.
 """
 
 from __future__ import annotations

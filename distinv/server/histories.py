@@ -96,11 +96,11 @@ class Histories:
         return False if mark.log_index <= node.commit else None
 
     def _holds_session(self, query: HistoryQuery) -> bool | None:
-        """Return whether this server's history includes the client's session and its answered
-        commands.
+        """Return whether this server's history includes the client's session and every command for
+        which the client has a result.
 
-        Return None if this server may be too far behind to know. The ledger alone cannot show this,
-        because it does not record rejected or canceled commands.
+        Return None if this server may be too far behind to know. The session is checked because the
+        ledger does not record rejected or canceled commands.
         """
         machine = self._machine
         last = machine.last_number(query.session)
@@ -116,10 +116,10 @@ class Histories:
         client: NodeId | None,
         callback: Callable[[bool], None],
     ) -> None:
-        """Run the check `holds` and pass its result to `callback`.
+        """Call `holds()` and pass its result to `callback`.
 
-        If the check returns None, catch up with the log and run it again. If catching up fails,
-        notify `client`.
+        If the result is None, first catch up with the log and call `holds()` again. If catching up
+        fails, notify `client`.
         """
         held = holds()
         if held is None:

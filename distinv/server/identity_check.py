@@ -41,11 +41,14 @@ class IdentityCheck:
         log: Callable[[str, str], None],
         now: int,
     ) -> None:
-        """Prepare the check. `node` and `boot` are the id and boot number that the server would
-        use.
+        """Prepare the check.
 
-        `make_endpoint` must return endpoints that share one temporary id and boot number, which are
-        never used for anything else. `log(text, level)` logs a message.
+        Args:
+            node: The id that the server would use.
+            boot: The boot number that the server would use.
+            make_endpoint: Creates an endpoint. All endpoints must share one temporary id and boot
+                number, used only for this check.
+            log: Logs a message, given its text and level.
         """
         self._endpoint = make_endpoint()
         self._receiver = make_endpoint()

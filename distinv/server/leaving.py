@@ -28,7 +28,7 @@ class Leaving:
         self._timing = timing
         self.next_check_at: int | None = None
         self._asked_leader: NodeId | None = None
-        """The leader that received the request to leave. The request is repeated at `_retry_at`."""
+        """The leader to which the request to leave was last sent, or None."""
         self._retry_at = 0
         self.asked = False
         """Whether this server has ever asked to leave. A request that was sent may take effect even

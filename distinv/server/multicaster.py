@@ -1,13 +1,13 @@
 """Adapter between the engine and a multicast plugin. A faulty plugin can only cause delays.
 
-If the plugin raises an exception or returns an invalid action, some of its messages may be lost.
-The adapter then disables the plugin and resets this server's links. The reset makes the core
-determine each server's log position again. From then on, each peer gets its messages over its own
-link, in order and without gaps.
+If the plugin raises an exception or returns an invalid action, the adapter disables it. Messages
+may have been lost, so the adapter also resets this server's links, which makes the core determine
+each server's log position again. From then on, each peer gets its messages over its own link, in
+order and without gaps.
 
-A server with a disabled plugin can still follow a leader. The "fanout" and "group" strategies reach
-it with plain messages, which need no plugin. With other strategies, the server misses the multicast
-messages, but the leader notices the lag and resends the entries.
+A server with a disabled plugin can still follow a leader. If the leader uses "fanout" or "group",
+its messages can be read without a plugin. If it uses another strategy, the server misses the
+multicast messages, but the leader notices the lag and resends the entries.
 """
 
 from __future__ import annotations
@@ -82,8 +82,8 @@ class Multicaster:
         self._called_at = -1
         """Time of the last `on_deadline` call to the strategy."""
         self.failed_in_turn = False
-        """Whether the strategy failed in this turn. More messages for it may still follow in the
-        current datagram.
+        """Whether the strategy failed in this turn. If so, the remaining multicast messages of the
+        turn are dropped, because they may be meant for the strategy.
         """
 
     # --- calls from the engine -----------------------------------------------------------------

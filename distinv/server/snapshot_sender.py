@@ -33,8 +33,8 @@ class SnapshotSender:
     def __init__(
         self, make: Callable[[], Callable[[], SnapshotSource]], timing: Timing, limits: Limits
     ):
-        """The sender calls `make` on the event loop. It returns a function that creates a snapshot,
-        and that function runs in a worker thread.
+        """`make` is called on the event loop and returns a function. That function runs in a worker
+        thread and creates the snapshot.
         """
         self._make = make
         self._timing = timing

@@ -4,11 +4,15 @@
 
 *Durability.* A visible row is not necessarily replicated. A commit that is waiting for a standby
 becomes visible if its backend is terminated or the primary restarts. Readers therefore deliver only
-*confirmed* records. After a successful commit, the writer stores the record's index in the blob
-`.confirmed` and notifies the readers. If the writer fails to do so, or runs an older release that
-only notifies, the reader commits a write of its own, which confirms everything before it. Reading a
-blob always commits such a write. That write also fails on a former primary, which may lack newer
-blobs.
+*confirmed* records. A record is confirmed in one of two ways:
+
+- Normally, the writer stores the record's index in the blob `.confirmed` after a successful commit,
+  and notifies the readers.
+- If the writer does not store the index (it failed, or runs an older release), the reader commits a
+  write of its own. That commit confirms all earlier records.
+
+*Blobs.* Reading a blob always commits a confirming write. This also prevents reads from a former
+primary, which may lack newer blobs, because the write fails there.
 
 *Notifications.* Any role can send a notification, so notifications only tell a reader when to check
 the tables.
@@ -132,8 +136,8 @@ async def open_postgresql(context: LogContext) -> SharedLog:
 class _Appended(NamedTuple):
     """A record that this server has appended successfully.
 
-    It is kept so that this server's reader need not fetch the record from the database. Older
-    releases read the record from the notification instead.
+    Keeping the record saves this server's reader from fetching it from the database. The
+    notification also contains small records, but only readers of older releases use that copy.
     """
 
     record: LogRecord

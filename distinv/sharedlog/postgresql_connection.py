@@ -117,8 +117,9 @@ class Connection:
 
         A writer needs a writable host. A reader may use a standby only if `allow_standby` is set.
 
-        This method queries the host instead of trusting the information sent at login. A connection
-        pooler makes up the process id, and may report a promoted host as a standby for a long time.
+        This method queries the host, because the information sent at login may come from a
+        connection pooler. A pooler reports a made-up process id, and may still describe a host as a
+        standby long after its promotion.
         """
         try:
             with anyio.fail_after(_GREETING_S):

@@ -168,10 +168,11 @@ def is_source(record: LogRecord, position: Position) -> bool:
 
 
 def _fingerprint(record: LogRecord) -> int:
-    """Return a number that identifies the record: its index, followed by a checksum.
+    """Return a number that identifies the record, with its index in the high bits and a checksum in
+    the low bits.
 
     The number replaces the node id in the entry's ballot, so it is saved in journals, stores and
-    snapshots. The index comes first so that ballots increase along the log.
+    snapshots. Putting the index in the high bits makes ballots increase along the log.
     """
     checksum = crc32(record.payload, crc32(b"%d" % record.time_us))
     return record.number << _CHECKSUM_BITS | checksum % (1 << _CHECKSUM_BITS)

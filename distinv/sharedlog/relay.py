@@ -343,8 +343,8 @@ class Relay(Sequencer):
     def _on_tick(self, event: events.Tick) -> None:
         """Append a record to advance the log's time, so that an expired timer can fire.
 
-        If the log service's clock is far behind ours, the timer will not fire yet. These appends
-        are therefore rate-limited.
+        If the log service's clock is far behind ours, the record does not advance the time enough,
+        and the tick repeats. These appends are therefore rate-limited.
         """
         if self.time_us >= event.due_us or self._ticks.allows(event.due_us, self.now):
             self._announce_at = self.now
