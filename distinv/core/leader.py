@@ -74,7 +74,7 @@ class Leader:
         self.serving = False
         """Whether the no-op is committed and applied, so that clients may be served."""
         self.leavers_known_at = 0
-        """Time by which any server that wants to leave should have told this leader."""
+        """Time by which this leader should have received all pending requests to leave."""
         self._noop_index = node.log.last_index + 1
         self._peers: dict[NodeId, FollowerProgress] = {
             peer: FollowerProgress(

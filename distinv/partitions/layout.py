@@ -33,7 +33,7 @@ _ADVICE = "To change the partitions, export the inventory and import it into new
 _REPAIR = "Start it with its own data directory, or restore it from its backup."
 _PENDING = "pending:"
 _NO_ID = "each"
-"""The `unit` of a layout record written by an older client, which stored no inventory id."""
+"""Marks a layout record without an inventory id. Older clients left this value in `unit`."""
 _WITNESS_S = 1.0
 """Maximum time to wait for a second partition to confirm the layout.
 

@@ -297,9 +297,7 @@ def _without_index(servers: tuple[ServerInfo, ...]) -> tuple[ServerInfo, ...]:
 
 
 def _stable_fields(servers: Servers) -> Servers:
-    """Return the list without the fields that change constantly, so that only significant changes
-    trigger an update.
-    """
+    """Clear the fields of a server list that change constantly, so that they trigger no update."""
     infos = [replace(info, index=0, lag=None, no_quorum_us=None) for info in servers.servers]
     return replace(servers, servers=tuple(infos))
 

@@ -30,7 +30,7 @@ def test_to_units(amount: str | int, units: int) -> None:
     assert type(KILOGRAMS.to_units(amount)) is int
 
 
-def test_from_units_shows_the_scale() -> None:
+def test_converted_quantity_has_as_many_decimals_as_the_item_scale() -> None:
     assert str(KILOGRAMS.from_units(1250)) == "1.250"
     assert str(KILOGRAMS.from_units(-5)) == "-0.005"
     assert str(Item("pen").from_units(7)) == "7"

@@ -367,7 +367,8 @@ def test_credential_commands_work_across_hosts(
             _, text = await run("credential", "till-7", "--may", "till", "--key", second)
             file.write_text(text)
             status, said = await run("levels", *seller)
-            assert (status, len(said.splitlines())) == (2, 1), said
+            # On a busy machine, a warning that no server answers can precede the error.
+            assert (status, said.count("has another cluster key")) == (2, 1), said
             assert "this file belongs to another cluster" in said
 
             assert "is the only key" in (await run("key", "drop", known, *boss))[1]
