@@ -42,7 +42,7 @@ class _RelayClientHandler(ClientHandler):
         self._denied: dict[NodeId, tuple[int, int]] = {}
         """Maps each client to the (session, command number) of its last denied command.
 
-        The first denial may rest on outdated state, so the client is told to retry. If the retry is
+        The first denial may rest on outdated state, so the client must retry. If the retry is
         denied too, the denial is final.
         """
 
