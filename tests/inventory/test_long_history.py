@@ -20,7 +20,7 @@ from distinv.inventory.database.schema import read_state
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import HistoryQuery, encode_query
 from distinv.inventory.state import keys, ledger_blocks, ledger_index
-from distinv.wire.batch import ClusterSettings
+from distinv.wire.batch import ClusterSettings, SessionCommand
 from distinv.wire.shared_limits import encode_limits
 
 SMALL = Limits(ledger_block_rows=3, index_step_rows=1, session_kept_us=1_000 * DAY_US)
@@ -88,10 +88,15 @@ def test_results_do_not_depend_on_blocks_steps_collisions_or_crashes(
     """A history that starts under protocol 2 is checked against plain dictionaries."""
     random = Random(seed)
     monkeypatch.setattr(ledger_index, "GENERATION_BITS", 6)
+    monkeypatch.setattr(ledger_index, "TIER_RATIO", 2)
     monkeypatch.setattr(ledger_blocks, "_CONVERT_ROWS", 5)
     if seed % 2:  # Only 16 distinct hashes remain.
         real = ledger_index._hash
-        monkeypatch.setattr(ledger_index, "_hash", lambda text: bytes([real(text)[0] & 0xF0]) * 4)
+        monkeypatch.setattr(
+            ledger_index,
+            "_hash",
+            lambda text, size: real(text, size) >> 8 * size - 5 << 8 * size - 5,
+        )
     shop = Shop(tmp_path / "store", protocol=2)
     live: dict[str, tuple[int, int]] = {}
     by_reference: dict[str, list[int]] = {f"r{n}": [] for n in range(5)}
@@ -174,19 +179,39 @@ def test_longer_retention_does_not_revive_an_expired_key(shop: Shop) -> None:
     assert shop.sell("live").replayed
 
 
-def test_expired_generations_of_keys_are_deleted(
+def test_keys_move_through_the_tiers_until_they_expire(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ledger_index, "GENERATION_BITS", 8)
-    for number in range(2_000):
-        shop.now_us += DAY_US // 50
+    monkeypatch.setattr(ledger_index, "TIER_RATIO", 2)
+    for number in range(4_000):
+        shop.now_us += DAY_US // 200
         shop.sell(str(number), reference=str(number))
         shop.machine.flush()
-    assert shop.count("key_index") < 800 < 1_800 < shop.count("reference_index")
-    oldest = 2_000 - 7 * 50
-    assert shop.sell(str(oldest), reference=str(oldest)).replayed
+        if number == 3_000:
+            shop.crash()
+    assert shop.machine._tables.ledger.index.keys.parts == [-3, -2, -1, 0]
+    assert shop.count("key_index") < 2_500 < 3_800 < shop.count("reference_index")
+    oldest = 4_000 - 7 * 200
+    for number in range(oldest, 4_000):
+        assert shop.sell(str(number), reference=str(number)).replayed
     assert not shop.sell(str(oldest - 1)).replayed
     assert shop.machine.problems() == []
+
+
+@pytest.mark.parametrize("size", [2, 3, 64, 67, 200])
+def test_keys_of_one_entry_are_checked_against_the_index_and_each_other(
+    shop: Shop, size: int
+) -> None:
+    for number in range(300):  # This leaves some keys in memory and some in the table.
+        shop.sell(f"old-{number}")
+        shop.machine.flush()
+    keys = [f"old-{number}" if number % 2 else f"new-{number // 4}" for number in range(size)]
+    commands = [
+        SessionCommand(shop.session, number, 0, calls.ship({"A": 1}, idempotency_key=key).encode())
+        for number, key in enumerate(keys, shop.number + 1)
+    ]
+    replayed = [outcome(each).replayed for each in shop.append(*commands)]
+    assert replayed == [number % 4 != 0 for number in range(size)]
 
 
 def test_crash_during_the_upgrade_leaves_the_earlier_schema(tmp_path: Path) -> None:
@@ -218,7 +243,7 @@ def test_snapshot_carries_the_keys_that_are_still_buffered(shop: Shop) -> None:
 
 def test_reference_of_many_operations_is_indexed_once(shop: Shop) -> None:
     shop.run(calls.execute([calls.ship({"A": 1}, reference="big")] * 50))
-    assert len(shop.machine._tables.ledger.index.references.unlogged) == 12
+    assert len(shop.machine._tables.ledger.index.references.unlogged) == 2
     assert len(seqs(shop.machine, reference="big")) == 50
 
 

@@ -317,6 +317,9 @@ class StateMachine:
             raise _upgrade_needed(entry.index) from None
         except (msgspec.MsgspecError, ValueError, RecursionError):
             return  # Every server skips a malformed batch in the same way.
+        self._keys.screen(
+            [each.command for each in commands if type(each) is SessionCommand and each.command]
+        )
         for stamp, command in enumerate(commands, session_id(entry.index, 0)):
             if isinstance(command, SessionCommand):
                 applied.append(self._apply_session_command(command, stamp, build_results))

@@ -162,14 +162,11 @@ _INVALID_ROWS = {
     "reversals": _is_not_count("seq", "by_seq"),
 }
 """For each table, an SQL condition that matches invalid rows."""
-_INVALID_INDEX_ROW = (
-    f"{_is_not('integer', 'hash')} OR {_is_not_count('generation', 'position')}"
-    f" OR position >> {GENERATION_BITS} OR generation > {INDEX_MAX >> GENERATION_BITS}"
-)
+_INVALID_INDEX_ROW = f"{_is_not('integer', 'part')} OR {_is_not_count('hash', 'seq')}"
 _INVALID_ROWS_SINCE_5 = {
     "ledger_blocks": f"{_is_not('blob', 'body')} OR {_is_not_count('seq')}",
-    "key_index": _INVALID_INDEX_ROW,
-    "reference_index": _INVALID_INDEX_ROW,
+    "key_index": f"{_INVALID_INDEX_ROW} OR part NOT BETWEEN -20 AND 0",
+    "reference_index": f"{_INVALID_INDEX_ROW} OR part <> seq >> {GENERATION_BITS}",
     "index_steps": f"{_is_not('blob', 'keys', 'refs')} OR {_is_not_count('step', 'seq')}",
 }
 

@@ -93,8 +93,8 @@ CREATE INDEX low_stock ON thresholds (sku) WHERE signals > 0;
 CREATE TABLE reversals (seq INTEGER PRIMARY KEY, by_seq INTEGER NOT NULL);
 """
 _INDEX_COLUMNS = """(
-    generation INTEGER NOT NULL, hash INTEGER NOT NULL, position INTEGER NOT NULL,
-    PRIMARY KEY (generation, hash, position)
+    part INTEGER NOT NULL, hash INTEGER NOT NULL, seq INTEGER NOT NULL,
+    PRIMARY KEY (part, hash, seq)
 ) WITHOUT ROWID"""
 _TABLES_SINCE_5 = (
     "CREATE TABLE ledger_blocks (seq INTEGER PRIMARY KEY, body BLOB NOT NULL)",

@@ -15,6 +15,8 @@ from __future__ import annotations
 import sqlite3
 from typing import NamedTuple
 
+import msgspec
+
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
 from distinv.errors import StorageError
 from distinv.inventory.database.schema import StoreState
@@ -31,6 +33,16 @@ class KeyRow(NamedTuple):
     seq: int
     time_us: int
     hash: bytes
+
+
+class _KeyOfCommand(msgspec.Struct, array_like=True, gc=False):
+    """A `commands.Command` whose operations are not decoded."""
+
+    operations: msgspec.Raw
+    key: str = ""
+
+
+_decode_key = msgspec.msgpack.Decoder(_KeyOfCommand).decode
 
 
 def keys_forgotten_to(database: sqlite3.Connection, state: StoreState) -> int:
@@ -91,14 +103,23 @@ class KeyTable:
     def full(self) -> bool:
         return self.count >= self.limit
 
+    def screen(self, commands: list[bytes]) -> None:
+        """Look up the keys of encoded commands together, so that `get` is quick for new keys."""
+        if self._index is None:
+            return
+        try:
+            keys = [key for each in commands if (key := _decode_key(each).key)]
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            return  # `get` also works without screening.
+        if keys:
+            self._index.screen(keys)
+
     def get(self, key: str, now_us: int) -> KeyRow | None:
         """Return the row of a key, or None if it is unknown or has expired by `now_us`."""
         self._due = None
-        if self._index is not None:
-            if not self._database.in_transaction:
-                self._tables.begin_reads()
-            if self._index.may_contain(key) and (row := self._from_ledger(key, now_us)):
-                return row
+        index = self._index
+        if index is not None and key not in index.new and (row := self._from_ledger(key, now_us)):
+            return row
         row = self.new.get(key)
         if row is None and self.count and not self._filter.excludes(key):
             fields = self._read("SELECT key, seq, time_us, hash FROM keys WHERE key = ?", (key,))

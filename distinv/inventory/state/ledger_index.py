@@ -6,9 +6,8 @@ the next shard into the table, where its entries are neighbors and share pages. 
 the entries added since the previous step to `index_steps`, from which the shards are rebuilt at
 startup. Entries newer than the last step are rebuilt from the ledger.
 
-The table is divided into *generations* of about four million seqs. Insertions touch only the newest
-generation, so their cost does not grow with the ledger, and expired keys are deleted a generation
-at a time. A lookup probes each generation.
+Each table is divided into *parts*, and only the newest part receives new entries. That part stays
+small, so the cost of a step does not grow with the ledger. A lookup searches every part.
 
 The indexes are not replicated state. A lookup returns candidates, which the caller compares with
 the ledger, so neither hash collisions nor the timing of steps can affect an outcome.
@@ -19,155 +18,247 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
+from functools import cache
 from hashlib import blake2b
-from struct import Struct
+from typing import ClassVar
+
+import msgspec
 
 from distinv.errors import StorageError
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 
 SHARDS = 256
-GENERATION_BITS = 22
-_HASH = Struct(">i")
-"""A 32-bit hash. About one in 1,000 lookups in a full generation hits a collision."""
-_ENTRY = Struct(">iq")
-"""A hash and a seq. The first byte of the hash selects the shard."""
-_SHARD_HASHES = 1 << 24
+GENERATION_BITS = 20
+TIER_RATIO = 8
+_SCREENED_AT_ONCE = 64
+"""Maximum number of keys per SQL query. Each smaller power of two also has a cached statement."""
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_step = msgspec.msgpack.Decoder(list[int]).decode
 
 
-def _hash(text: str) -> bytes:
+def _hash(text: str, size: int) -> int:
+    """Return a hash that SQLite stores in `size` bytes, which includes a sign bit."""
     # Callers choose these texts. With a checksum such as CRC-32, they could make them all collide.
-    return blake2b(text.encode(), digest_size=_HASH.size).digest()
+    return int.from_bytes(blake2b(text.encode(), digest_size=size).digest()) >> 1
 
 
 class HashIndex:
-    """One index, from texts to the seqs of the commands that use them."""
+    """An index from texts to the seqs of the commands that use them."""
 
-    __slots__ = ("_database", "_shards", "_table", "generations", "unlogged")
+    __slots__ = ("_database", "_hashes", "_seqs", "parts", "unlogged")
 
-    def __init__(self, database: sqlite3.Connection, table: str) -> None:
+    _TABLE: ClassVar[str]
+    _HASH_BYTES: ClassVar[int]
+    _SHARD_SHIFT: ClassVar[int]
+    """Number of bits in a hash after the eight that select its shard."""
+
+    def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
-        self._table = table
-        self._shards = [bytearray() for _ in range(SHARDS)]
-        self.unlogged = bytearray()
-        """Entries added since the last step."""
-        self.generations: list[int] = []
-        """The generations that have rows in the table, oldest first."""
-        found, select = -1, f"SELECT min(generation) FROM {table} WHERE generation > ?"
+        self._hashes: list[list[int]] = [[] for _ in range(SHARDS)]
+        self._seqs: list[list[int]] = [[] for _ in range(SHARDS)]
+        """For each shard, the seqs that belong to `_hashes`, in ascending order."""
+        self.unlogged: list[int] = []
+        """Hash and seq of each entry added since the last step, in one flat list."""
+        self.parts: list[int] = []
+        """The parts that may have rows, oldest first."""
+        found, select = -LAST_SEQ, f"SELECT min(part) FROM {self._TABLE} WHERE part > ?"
         while (found := database.execute(select, (found,)).fetchone()[0]) is not None:
-            self.generations.append(found)
+            self.parts.append(found)
 
     def add(self, text: str, seq: int) -> None:
         """Add an entry. Seqs must not decrease. Adding the same entry again has no effect."""
-        entry = _hash(text) + seq.to_bytes(8)
-        shard = self._shards[entry[0]]
-        at = len(shard) - _ENTRY.size
-        while at >= 0 and shard.startswith(entry[_HASH.size :], at + _HASH.size):
-            if shard.startswith(entry, at):
-                return
-            at -= _ENTRY.size
-        shard += entry
-        self.unlogged += entry
+        number = _hash(text, self._HASH_BYTES)
+        shard = number >> self._SHARD_SHIFT
+        hashes, seqs = self._hashes[shard], self._seqs[shard]
+        if seqs and seqs[-1] == seq and number in hashes[bisect_left(seqs, seq) :]:
+            return
+        hashes.append(number)
+        seqs.append(seq)
+        self.unlogged += number, seq
 
     def newest_first(self, text: str, first: int = 0, last: int = LAST_SEQ) -> Iterator[int]:
         """Yield the candidate seqs from `last` down to `first`."""
-        digest = _hash(text)
+        number = _hash(text, self._HASH_BYTES)
         # The entries in a shard are newer than the shard's rows in the table.
-        yield from self._in_memory(digest, first, last, newest_first=True)
-        for generation in reversed(self.generations):
-            yield from self._in_table(generation, digest, first, last, "DESC")
+        yield from self._in_memory(number, first, last, newest_first=True)
+        for part in reversed(self.parts):
+            yield from self._in_table(part, number, first, last, "DESC")
 
     def oldest_first(self, text: str, first: int = 0, last: int = LAST_SEQ) -> Iterator[int]:
         """Yield the candidate seqs from `first` up to `last`."""
-        digest = _hash(text)
-        for generation in self.generations:
-            yield from self._in_table(generation, digest, first, last, "ASC")
-        yield from self._in_memory(digest, first, last, newest_first=False)
-
-    def may_contain(self, text: str) -> bool:
-        """Return whether the index may contain `text`. This quickly rules out new keys."""
-        digest = _hash(text)
-        if digest in self._shards[digest[0]]:
-            return True
-        select = f"SELECT 1 FROM {self._table} WHERE generation = ? AND hash = ?"
-        (number,) = _HASH.unpack(digest)
-        for generation in self.generations:
-            if self._database.execute(select, (generation, number)).fetchone():
-                return True
-        return False
+        number = _hash(text, self._HASH_BYTES)
+        for part in self.parts:
+            yield from self._in_table(part, number, first, last, "ASC")
+        yield from self._in_memory(number, first, last, newest_first=False)
 
     def _in_memory(
-        self, digest: bytes, first: int, last: int, *, newest_first: bool
+        self, number: int, first: int, last: int, *, newest_first: bool
     ) -> Iterator[int]:
-        shard = self._shards[digest[0]]
-        offsets = range(0, len(shard), _ENTRY.size)
+        shard = number >> self._SHARD_SHIFT
+        hashes, seqs = self._hashes[shard], self._seqs[shard]
+        # A shard is large if many commands share one reference.
+        within = range(bisect_left(seqs, first), bisect_right(seqs, last))
+        return (seqs[at] for at in within[:: -1 if newest_first else 1] if hashes[at] == number)
 
-        def seq_at(offset: int) -> int:
-            return int(_ENTRY.unpack_from(shard, offset)[1])
-
-        # A shard is ordered by seq. It is large if many commands share one reference.
-        start = bisect_left(offsets, first, key=seq_at)
-        within = offsets[start : bisect_right(offsets, last, key=seq_at)]
-        for offset in reversed(within) if newest_first else within:
-            if shard.startswith(digest, offset):
-                yield seq_at(offset)
-
-    def _in_table(
-        self, generation: int, digest: bytes, first: int, last: int, order: str
-    ) -> Iterator[int]:
-        base = generation << GENERATION_BITS
+    def _in_table(self, part: int, number: int, first: int, last: int, order: str) -> Iterator[int]:
         rows = self._database.execute(
-            f"SELECT position FROM {self._table}"
-            " WHERE generation = ? AND hash = ? AND position BETWEEN ? AND ?"
-            f" ORDER BY position {order}",
-            (generation, *_HASH.unpack(digest), max(0, first - base), last - base),
+            f"SELECT seq FROM {self._TABLE} WHERE part = ? AND hash = ? AND seq BETWEEN ? AND ?"
+            f" ORDER BY seq {order}",
+            (part, number, first, last),
         )
-        return (base + position for (position,) in rows)
+        return (seq for (seq,) in rows)
+
+    def _write_shard(self, shard: int, part: str) -> None:
+        """Move one shard into the table. `part` is an SQL expression, in which `?2` is the seq."""
+        self._database.executemany(
+            f"INSERT OR IGNORE INTO {self._TABLE} VALUES ({part}, ?1, ?2)",
+            zip(self._hashes[shard], self._seqs[shard], strict=True),
+        )
+        self._clear(shard)
+        self.unlogged = []
+
+    def replay_step(self, shard: int, step: bytes) -> None:
+        """Replay a stored step in memory: add its entries to the shards, then empty `shard`."""
+        try:
+            entries = _decode_step(step)
+            for number, seq in zip(entries[::2], entries[1::2], strict=True):
+                self._hashes[number >> self._SHARD_SHIFT].append(number)
+                self._seqs[number >> self._SHARD_SHIFT].append(seq)
+        except (msgspec.MsgspecError, IndexError, TypeError, ValueError) as error:
+            message = f"the store is damaged: a step of {self._TABLE} is invalid ({error})"
+            raise StorageError(message) from error
+        self._clear(shard)
+
+    def _clear(self, shard: int) -> None:
+        self._hashes[shard], self._seqs[shard] = [], []
+
+
+class ReferenceIndex(HashIndex):
+    """The index of references. Each part is a *generation* of about a million seqs.
+
+    Only queries look up references, so the many parts do not slow down commands.
+    """
+
+    __slots__ = ()
+
+    _TABLE = "reference_index"
+    _HASH_BYTES, _SHARD_SHIFT = 4, 23
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the table."""
-        mask = (1 << GENERATION_BITS) - 1
-        rows = sorted(
-            [
-                (seq >> GENERATION_BITS, number, seq & mask)
-                for number, seq in _ENTRY.iter_unpack(self._shards[shard])
-            ]
+        seqs, bits = self._seqs[shard], GENERATION_BITS
+        if seqs and [seqs[0] >> bits, seqs[-1] >> bits] != self.parts[-1:] * 2:
+            self.parts = sorted({*self.parts, *(seq >> bits for seq in seqs)})
+        self._write_shard(shard, f"?2 >> {bits}")
+
+
+class KeyIndex(HashIndex):
+    """The index of idempotency keys, which is a log-structured merge tree (O'Neil et al., 1996).
+
+    Every command with a key searches all parts, so their number must stay small. The parts are
+    *tiers*, numbered 0, -1, -2 and so on, and each tier is `TIER_RATIO` times as large as the one
+    before it. Each step merges one narrow range of hashes from each tier into the next tier, and
+    deletes the expired keys in that range.
+    """
+
+    __slots__ = ("_buffered", "new")
+
+    _TABLE = "key_index"
+    _HASH_BYTES, _SHARD_SHIFT = 6, 39
+
+    def __init__(self, database: sqlite3.Connection) -> None:
+        super().__init__(database)
+        self.parts = list(range(min(self.parts, default=0), 1))
+        self._buffered: set[int] = set()
+        """The hashes in all shards."""
+        self.new: dict[str, int] = {}
+        """Keys that `screen` found to be new and that were not added since, with their hashes."""
+
+    def screen(self, keys: list[str]) -> None:
+        """Replace `new` with the given keys that are certainly not in the index."""
+        buffered, size = self._buffered, self._HASH_BYTES
+        numbers = [_hash(key, size) for key in keys]
+        stored: set[int] = set()
+        for start in range(0, len(numbers), _SCREENED_AT_ONCE):
+            some = numbers[start : start + _SCREENED_AT_ONCE]
+            slots = 1 << (len(some) - 1).bit_length()
+            rows = self._database.execute(
+                _select_hashes(len(self.parts), slots), some + some[: slots - len(some)]
+            )
+            stored.update(*rows)
+        self.new = {
+            key: number
+            for key, number in zip(keys, numbers, strict=True)
+            if number not in buffered and number not in stored
+        }
+
+    def add(self, text: str, seq: int) -> None:
+        """Add the key of a command. Seqs must increase."""
+        number = self.new.pop(text, None) or _hash(text, self._HASH_BYTES)
+        shard = number >> self._SHARD_SHIFT
+        self._hashes[shard].append(number)
+        self._seqs[shard].append(seq)
+        self._buffered.add(number)
+        self.unlogged += number, seq
+
+    def replay_step(self, shard: int, step: bytes) -> None:
+        super().replay_step(shard, step)
+        self._buffered.update(
+            [each for each in _decode_step(step)[::2] if each >> self._SHARD_SHIFT != shard]
         )
-        self._database.executemany(f"INSERT OR IGNORE INTO {self._table} VALUES (?, ?, ?)", rows)
-        self._shards[shard] = bytearray()
-        self.unlogged = bytearray()
-        if rows and [rows[0][0], rows[-1][0]] != self.generations[-1:] * 2:
-            self.generations = sorted({*self.generations, *(row[0] for row in rows)})
 
-    def replay_step(self, shard: int, entries: bytes) -> None:
-        """Replay a stored step in memory: add its entries to the shards, then empty `shard`."""
-        if len(entries) % _ENTRY.size:
-            raise StorageError(f"the store is damaged: a step of {self._table} is incomplete")
-        shards, size = self._shards, _ENTRY.size
-        for at in range(0, len(entries), size):
-            shards[entries[at]] += entries[at : at + size]
-        shards[shard] = bytearray()
+    def _clear(self, shard: int) -> None:
+        self._buffered.difference_update(self._hashes[shard])
+        super()._clear(shard)
 
-    def shrink_oldest_generation(self) -> None:
-        """Delete about 1/256 of the oldest generation's rows (the hash range of one shard)."""
-        generation, rows = self.generations[0], f"FROM {self._table} WHERE generation = ?"
-        (low,) = self._database.execute(f"SELECT min(hash) {rows}", (generation,)).fetchone()
-        if low is None:
-            del self.generations[0]
-        else:
-            self._database.execute(f"DELETE {rows} AND hash < ?", (generation, low + _SHARD_HASHES))
+    def write_shard(self, shard: int) -> None:
+        """Move one shard from memory into the first tier."""
+        self._write_shard(shard, "0")
+
+    def merge(self, step: int, expired_to: int) -> None:
+        """Do one step's share of merging. The keys with seqs up to `expired_to` have expired."""
+        execute, where = self._database.execute, "WHERE part = ? AND hash BETWEEN ? AND ?"
+        tier, ranges = 0, SHARDS * TIER_RATIO
+        # A tier fills up during its first `ranges` steps. Each further step merges one range.
+        while step >= ranges:
+            width = (SHARDS << self._SHARD_SHIFT) // ranges
+            low = step % ranges * width
+            hashes = low, low + width - 1
+            if expired_to:
+                execute(
+                    f"DELETE FROM key_index {where} AND seq <= ?", (tier - 1, *hashes, expired_to)
+                )
+            execute(
+                "INSERT OR IGNORE INTO key_index SELECT part - 1, hash, seq"
+                f" FROM key_index {where} AND seq > ?",
+                (tier, *hashes, expired_to),
+            )
+            execute(f"DELETE FROM key_index {where}", (tier, *hashes))
+            tier, ranges = tier - 1, ranges * TIER_RATIO
+        if tier < self.parts[0]:
+            self.parts = list(range(tier, 1))
+
+
+@cache
+def _select_hashes(tiers: int, slots: int) -> str:
+    parts = ", ".join([str(-tier) for tier in range(tiers)])
+    return f"SELECT hash FROM key_index WHERE part IN ({parts}) AND hash IN ({'?,' * (slots - 1)}?)"
 
 
 class LedgerIndex:
     """Both indexes, which cover the commands after the seq `indexed_after`."""
 
-    __slots__ = ("_database", "_rows", "_step", "keys", "references")
+    __slots__ = ("_database", "_expired_to", "_rows", "_step", "keys", "references")
 
     def __init__(self, database: sqlite3.Connection, indexed_after: int) -> None:
         """Rebuild the shards in memory. Raises StorageError if the store is damaged."""
         self._database = database
-        self.keys = HashIndex(database, "key_index")
-        self.references = HashIndex(database, "reference_index")
+        self.keys = KeyIndex(database)
+        self.references = ReferenceIndex(database)
+        self._expired_to = 0
+        """A seq up to which all keys have expired. It is updated once per `SHARDS` steps."""
         self._step, seq = 0, indexed_after
         steps = database.execute("SELECT step, seq, keys, refs FROM index_steps ORDER BY step")
         for self._step, seq, keys, references in steps:  # noqa: B007 (the last seq is used below)
@@ -182,39 +273,41 @@ class LedgerIndex:
             for reference in references_of(record):
                 self.references.add(reference, record.seq)
 
-    def on_rows_written(self, count: int, last_seq: int, step_rows: int) -> bool:
-        """Take the steps that are due, and return whether there were any.
+    def on_rows_written(self, count: int, last_seq: int, step_rows: int, expired_us: int) -> None:
+        """Take the steps that are due. Keys that date from `expired_us` or earlier have expired.
 
         All commands that were added to the indexes must be in the ledger's tables by now.
         """
         self._rows += count
         # A command can have many references, and the buffer must stay bounded then too.
-        added = max(self._rows, len(self.references.unlogged) // _ENTRY.size)
+        added = max(self._rows, len(self.references.unlogged) // 2)
         steps = min(added // max(1, step_rows), SHARDS)
         if not steps:
-            return False
+            return
         self._rows = 0
         for step in range(self._step + 1, self._step + 1 + steps):
             self._database.execute(
                 "INSERT INTO index_steps VALUES (?, ?, ?, ?)",
-                (step, last_seq, self.keys.unlogged, self.references.unlogged),
+                (step, last_seq, _encode(self.keys.unlogged), _encode(self.references.unlogged)),
             )
             self.keys.write_shard(step % SHARDS)
             self.references.write_shard(step % SHARDS)
+            if step % SHARDS == 0:
+                self._expired_to = self._last_seq_until(expired_us, last_seq)
+            self.keys.merge(step, self._expired_to)
         self._step += steps
         # Every shard has been written since these steps, so their entries are in the tables.
         self._database.execute("DELETE FROM index_steps WHERE step <= ?", (self._step - SHARDS,))
-        return True
 
-    def drop_keys_until(self, time_us: int) -> None:
-        """Delete part of the oldest key generation, provided that all its keys date from `time_us`
-        or earlier.
-        """
-        if len(self.keys.generations) > 1:
-            end = (self.keys.generations[0] + 1) << GENERATION_BITS
-            newest = LedgerReader(self._database).last_record(end - 1)
-            if newest is None or newest.time_us <= time_us:
-                self.keys.shrink_oldest_generation()
+    def _last_seq_until(self, time_us: int, last_seq: int) -> int:
+        """Return the highest seq up to which no ledger row is newer than `time_us`."""
+        ledger = LedgerReader(self._database)
+
+        def is_newer(seq: int) -> bool:
+            record = ledger.last_record(seq)
+            return record is not None and record.time_us > time_us
+
+        return bisect_left(range(1, last_seq + 1), True, key=is_newer)
 
 
 def key_use(record: Record) -> KeyUse | None:

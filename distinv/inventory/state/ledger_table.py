@@ -235,8 +235,8 @@ class LedgerTable:
         self._writer.append(list(map(_COMMAND, commands)))
         if self.index is not None and commands:
             seq, _, time_us, _, _ = commands[-1]
-            if self.index.on_rows_written(len(commands), seq, self._limits.index_step_rows):
-                self.index.drop_keys_until(time_us - self._limits.keys_kept_us)
+            expired_us = time_us - self._limits.keys_kept_us
+            self.index.on_rows_written(len(commands), seq, self._limits.index_step_rows, expired_us)
         if self._former_units:
             self._references += chain.from_iterable(self._former_units.values())
             self._former_units = {}
