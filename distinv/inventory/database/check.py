@@ -322,6 +322,12 @@ def _location_problems(database: sqlite3.Connection) -> Iterator[str]:
 
 
 def _digest_problems(database: sqlite3.Connection, digest_sum: int) -> Iterator[str]:
+    if sum_of_rows(database) != digest_sum:
+        yield "the state digest does not match the rows"
+
+
+def sum_of_rows(database: sqlite3.Connection) -> int:
+    """Compute `StoreState.digest_sum` from the rows."""
     tables = (
         ("item", "items"),
         ("location", "locations"),
@@ -335,6 +341,4 @@ def _digest_problems(database: sqlite3.Connection, digest_sum: int) -> Iterator[
     )
     count = "SELECT " + " + ".join(f"(SELECT count(*) FROM {table})" for _, table in tables)
     rows_read = tracked("checking the digest", rows, lambda: database.execute(count).fetchone()[0])
-    total = sum(map(contribution_of, rows_read))
-    if total % DIGEST_MODULUS != digest_sum:
-        yield "the state digest does not match the rows"
+    return sum(map(contribution_of, rows_read)) % DIGEST_MODULUS
