@@ -63,13 +63,7 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
     with reporting_os_errors(path):
         check_not_interrupted(data_dir)
         store = store_in(data_dir)
-        if os.path.lexists(path):
-            raise ConfigError(f"{path} already exists; choose another file name")
-        parent = path.absolute().parent
-        if not parent.is_dir():
-            raise ConfigError(
-                f"the directory {path.parent} does not exist; create it, or choose another path"
-            )
+        parent = check_target(path)
         if parent.resolve().is_relative_to(resolved(data_dir)):
             raise ConfigError(
                 f"{path} is inside the server's data directory; choose a path outside it"
@@ -87,9 +81,20 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
             report("writing to disk")
             sync_file(copy)
             info = summarize(copy)
-            _publish(copy, path)
-            sync_directory(parent)
+            publish(copy, path)
     return evolve(info, path=path, warning=backlog.warning)
+
+
+def check_target(path: Path) -> Path:
+    """Return the directory for the new file `path`. Raises ConfigError if it cannot be created."""
+    if os.path.lexists(path):
+        raise ConfigError(f"{path} already exists; choose another file name")
+    parent = path.absolute().parent
+    if not parent.is_dir():
+        raise ConfigError(
+            f"the directory {path.parent} does not exist; create it, or choose another path"
+        )
+    return parent
 
 
 def _copy(store: Path, path: Path) -> None:
@@ -133,7 +138,7 @@ def _check_backup(database: sqlite3.Connection, store: Path) -> None:
         )
 
 
-def _publish(made: Path, path: Path) -> None:
+def publish(made: Path, path: Path) -> None:
     """Give the backup its final name, without overwriting a file created in the meantime."""
     try:
         os.link(made, path)
@@ -145,6 +150,7 @@ def _publish(made: Path, path: Path) -> None:
         if os.path.lexists(path):
             raise ConfigError(f"{path} already exists; choose another file name") from None
         made.rename(path)
+    sync_directory(path.absolute().parent)
 
 
 def restore(

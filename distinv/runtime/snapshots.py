@@ -8,8 +8,9 @@ so that the transfer can resume after a restart.
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Protocol, cast
@@ -39,6 +40,8 @@ HEAD_FILE = "incoming.head"
 _INCOMING = "incoming.sqlite3"
 _MADE = re.compile(r"snapshot-\d+\.sqlite3(\.part)?(-\w+)?")
 """Pattern for the names of snapshots that the server created. Other files are never deleted."""
+_RESERVE_BYTES = 16 << 20
+"""Minimum space that a snapshot must leave for the journal and the store."""
 
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
@@ -119,7 +122,12 @@ class FileSnapshots:
         """Return a function that snapshots `machine` in a thread. Call this on the loop."""
         self._made += 1
         write = machine.snapshot_writer(self._data_dir / f"snapshot-{self._made}.sqlite3")
-        return lambda: _unlinked(write())
+
+        def make() -> Snapshot:
+            _check_room(self._data_dir)
+            return _unlinked(write())
+
+        return make
 
     # --- incoming -----------------------------------------------------------------------------
 
@@ -180,6 +188,24 @@ class FileSnapshots:
             self._incoming.unlink(missing_ok=True)
         except OSError as error:
             raise disk_failure(self._data_dir, error) from error
+
+
+def _check_room(data_dir: Path) -> None:
+    """Raise StorageError unless a copy of the store fits.
+
+    A copy that filled the disk would make the next journal write fail, which stops the server.
+    """
+    size = 0
+    for name in (STORE_FILE, f"{STORE_FILE}-wal"):
+        with suppress(OSError):
+            size += (data_dir / name).stat().st_size
+    needed = size + max(size // 10, _RESERVE_BYTES)
+    with suppress(OSError):  # If the disk is faulty, the copy reports that.
+        if (free := shutil.disk_usage(data_dir).free) < needed:
+            raise StorageError(
+                f"its disk has no room for a copy of the store ({needed / 1e6:,.0f} MB needed, "
+                f"{free / 1e6:,.0f} MB free); free some space in {data_dir}"
+            )
 
 
 def _unlinked(snapshot: Snapshot) -> Snapshot:

@@ -15,6 +15,7 @@ from typing import Protocol
 
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId, SnapshotHead
+from distinv.server.snapshot_window import PIECES_PER_CHUNK, WINDOW_CHUNKS
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 
@@ -47,8 +48,12 @@ class SnapshotSender:
         """Whether a snapshot has been requested and its creation has not started yet."""
         self._next_snapshot_at = 0
         """Earliest time at which another snapshot may be started."""
-        self._served_at: dict[NodeId, int] = {}
-        """Recently served receivers, each with the time of its last response."""
+        self._in_use_until = 0
+        """Time until which a receiver is presumed to be fetching the current snapshot."""
+        self._busy_until: dict[NodeId, int] = {}
+        """Recently served receivers, each with the time at which its rate limit is fully reset."""
+        self.problem = ""
+        """The reason why the last snapshot could not be created, for as long as one is wanted."""
 
     def on_pull(
         self, receiver: NodeId, pull: SnapshotPull, *, base: int, applied: int, now: int
@@ -57,35 +62,48 @@ class SnapshotSender:
 
         `base` is the index at which this server's log begins, and `applied` is the store's index.
         """
-        if not self._may_serve(receiver, now):
+        snapshot, chunk_bytes = self._snapshot, self._limits.snapshot_chunk_bytes
+        size = min(pull.size or chunk_bytes, chunk_bytes)
+        continues = snapshot is not None and pull.digest == snapshot.head.digest
+        if not self._may_serve(receiver, size, now, in_burst=continues and pull.size > 0):
             return None
         self._requested_at = now
-        snapshot = self._snapshot
         if snapshot is not None and not self._serves(snapshot, pull, base):
-            if pull.above < applied and now >= self._next_snapshot_at:
+            # Let a transfer finish first, or frequent backups could restart it forever.
+            in_use = now < self._in_use_until and snapshot.head.position.index >= base
+            if pull.above < applied and now >= self._next_snapshot_at and not in_use:
                 self._drop()
             snapshot = None
         if snapshot is None:
             self.wanted = self.wanted or pull.above < applied
-            return SnapshotPart(None, 0, b"")
+            will_retry = self._making or now >= self._next_snapshot_at
+            return SnapshotPart(None, 0, b"", "" if will_retry else self.problem)
         head = snapshot.head
-        offset = min(pull.offset, head.size_bytes) if pull.digest == head.digest else 0
-        size = min(self._limits.snapshot_chunk_bytes, head.size_bytes - offset)
-        return SnapshotPart(head, offset, snapshot.read(offset, size))
+        offset = min(pull.offset, head.size_bytes) if continues else 0
+        if continues:
+            self._in_use_until = now + self._timing.client_read_us
+        return SnapshotPart(
+            head, offset, snapshot.read(offset, min(size, head.size_bytes - offset))
+        )
 
-    def _may_serve(self, receiver: NodeId, now: int) -> bool:
+    def _may_serve(self, receiver: NodeId, size: int, now: int, *, in_burst: bool) -> bool:
+        """Apply the rate limit. With `in_burst`, a whole window of requests may arrive at once."""
         # The receivers' clocks may run faster than ours.
         pace_us = self._timing.snapshot_pace_us // 2
-        self._served_at = {each: at for each, at in self._served_at.items() if now - at < pace_us}
-        if receiver in self._served_at or len(self._served_at) >= self._limits.snapshot_receivers:
+        busy = self._busy_until = {each: at for each, at in self._busy_until.items() if at > now}
+        if receiver not in busy and len(busy) >= self._limits.snapshot_receivers:
             return False
-        self._served_at[receiver] = now
+        free_at = busy.get(receiver, now)
+        if free_at > now + (WINDOW_CHUNKS * pace_us if in_burst else 0):
+            return False
+        cost_us = pace_us * size // self._limits.snapshot_chunk_bytes
+        busy[receiver] = free_at + max(cost_us, pace_us // PIECES_PER_CHUNK)
         return True
 
     @property
     def receivers(self) -> int:
         """The number of recently served receivers."""
-        return len(self._served_at)
+        return len(self._busy_until)
 
     def _serves(self, snapshot: SnapshotSource, pull: SnapshotPull, base: int) -> bool:
         index = snapshot.head.position.index
@@ -117,15 +135,17 @@ class SnapshotSender:
         return self._make()
 
     def made(self, snapshot: SnapshotSource, now: int) -> None:
-        self._making = False
+        self._making, self.wanted, self.problem = False, False, ""
         self._snapshot = snapshot
         self._requested_at = now
 
-    def failed(self) -> None:
-        self._making = False
+    def failed(self, problem: str = "", now: int = 0) -> None:
+        """Record a failure, which receivers are told about until the next attempt is due."""
+        self._next_snapshot_at = max(self._next_snapshot_at, now + self._timing.snapshot_rest_us)
+        self._making, self.wanted, self.problem = False, False, problem
 
     def deadline(self) -> int | None:
-        if self._snapshot is None:
+        if self._snapshot is None and not self.problem:
             return None
         return self._requested_at + self._timing.link_idle_us
 
@@ -134,3 +154,4 @@ class SnapshotSender:
         due = self.deadline()
         if due is not None and now >= due:
             self._drop()
+            self.problem = ""

@@ -358,7 +358,7 @@ class SnapshotNeeded(_Message, frozen=True, tag=33):
 
 
 class SnapshotPull(_Message, frozen=True, tag=34):
-    """Requests the next chunk of a snapshot. Unordered.
+    """Requests the next chunk of a snapshot. Ordered since protocol 3, and unordered before.
 
     The reply may contain a chunk of a different snapshot, provided that the snapshot's index is
     greater than `above`.
@@ -368,6 +368,8 @@ class SnapshotPull(_Message, frozen=True, tag=34):
     """Digest of the snapshot being fetched, or empty if no transfer has started."""
     offset: Number
     above: Number
+    size: Number = 0
+    """Maximum number of bytes to send, or 0 for a whole chunk. Ignored before protocol 3."""
 
 
 class SnapshotPart(_Message, frozen=True, tag=35):
@@ -379,6 +381,8 @@ class SnapshotPart(_Message, frozen=True, tag=35):
     """
     offset: Number
     data: bytes
+    problem: Text = ""
+    """If `head` is None, the reason why the sender cannot provide a snapshot, if there is one."""
 
 
 # --- follower reads (unordered) ---------------------------------------------------------------
@@ -668,6 +672,8 @@ class StatusReply(_Message, frozen=True, tag=62):
     """Running servers that have this cluster's id but a different history."""
     limit_use: Annotated[tuple[LimitUse, ...], _MANY] = ()
     """How full the limits are at index `applied`. Empty if the server does not report this."""
+    snapshot_problem: Text = ""
+    """The reason why the server currently cannot send or obtain a snapshot, if there is one."""
 
 
 class EndSession(_Message, frozen=True, tag=63):
@@ -700,8 +706,9 @@ class AdminRequest(_Message, frozen=True, tag=65):
     """The operation to perform.
 
     The values are "promote", "remove", "leave" (remove and stop), "transfer", "revoke", "allow",
-    "revoked", "drop_key", "whoami" and "check". A "check" request can go to any server; see
-    `distinv.server.commit_checks`.
+    "revoked", "drop_key", "whoami", "check" and "backup". A "check" request can go to any server;
+    see `distinv.server.commit_checks`. So can "backup", whose answer is a log index (big-endian)
+    that covers every acknowledged command.
     """
     server: Number
     """The target server. In a leadership transfer, 0 selects the best follower."""
@@ -839,6 +846,7 @@ ORDERED: frozenset[type] = frozenset(
         PullReply,
         Append,
         AppendMismatch,
+        SnapshotPull,
         SnapshotPart,
         OpenSession,
         SessionOpened,
