@@ -90,6 +90,9 @@ def diagnose(
         found += _clocks(members)
         found += _duplicate_clusters(cluster, best.cluster_id, seen)
     found += map(bad, low_disk(replies))
+    found += [
+        bad(f"{each.name} {each.snapshot_problem}") for each in replies if each.snapshot_problem
+    ]
     found += map(_filling_limit, filling_limits(replies))
     found += _other_limits(replies)
     found += [note(f"{each}. {_ROLLBACK_ADVICE}") for each in put_back(replies)]

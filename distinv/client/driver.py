@@ -151,6 +151,10 @@ class ClientDriver:
             raise completion.error
         return completion
 
+    def wake(self) -> None:
+        """Run a turn soon, to send the messages that were queued outside a call."""
+        self._alarm.ring()
+
     def on_discovery(self, datagram: Datagram) -> None:
         """Process a datagram received by the discovery plugin."""
         data, address = datagram

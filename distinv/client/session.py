@@ -27,6 +27,7 @@ from distinv.client.open_calls import Completion, OpenCalls
 from distinv.client.reads import PendingRead, Reads
 from distinv.client.router import Router
 from distinv.client.servers import Server
+from distinv.client.snapshot_channel import SnapshotChannel
 from distinv.client.stream import CommandStream, PendingCommand
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
@@ -49,6 +50,7 @@ from distinv.wire.messages import (
     Servers,
     SessionEnded,
     SessionOpened,
+    SnapshotPart,
     StatusReply,
     StatusRequest,
 )
@@ -125,6 +127,7 @@ class ClientSession:
             retry_us=timing.client_silence_us,
             unavailable=self._unavailable,
         )
+        self.snapshots = SnapshotChannel(endpoint, timing, limits, self._router.ping)
         self.completions = self._calls.completions
         """Buffer for `take_completions`."""
         self.notices: list[Notice] = []
@@ -146,6 +149,7 @@ class ClientSession:
             Pong: self._router.on_pong,
             StatusReply: self._on_status,
             KeyAnswer: self._on_key_answer,
+            SnapshotPart: self.snapshots.on_part,
         }
 
     # --- Calls --------------------------------------------------------------------------------

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 
 from distinv.entry import NodeId
@@ -16,6 +18,7 @@ from distinv.wire.batch import KeyDrop, Revocation
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
     AdminRequest,
+    Answer,
     DiskSpace,
     KeyRequest,
     Ping,
@@ -57,11 +60,17 @@ class Control:
         self.commits = CommitChecks(context, client_handler)
         self.disk: DiskSpace | None = None
         """Disk space of this server. The driver updates this value."""
+        self.snapshot_problem: Callable[[], str] = str
 
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
         machine = self._permissions.machine  # A snapshot may have replaced the original machine.
         status = self._announcer.status(machine, number, digest)
-        return msgspec.structs.replace(status, disk=self.disk, limit_use=machine.limit_use())
+        return msgspec.structs.replace(
+            status,
+            disk=self.disk,
+            limit_use=machine.limit_use(),
+            snapshot_problem=self.snapshot_problem(),
+        )
 
     def on_message(
         self, client: NodeId, message: Ping | StatusRequest | AdminRequest | KeyRequest, now: int
@@ -100,10 +109,23 @@ class Control:
             self._update_leadership_view()
             if not self.admin.denies(client, message, self._client_handler.view):
                 self.commits.on_request(client, message.number)
+        elif message.what == "backup":
+            self._on_backup(client, message)
         elif message.what == "whoami":
             self._decide_admin_request(client, message, now)
         else:
             self._on_cluster_request(client, message, now)
+
+    def _on_backup(self, client: NodeId, message: AdminRequest) -> None:
+        """Answer with the index that a backup must reach to contain every acknowledged command."""
+
+        def answer() -> None:
+            index = self._permissions.machine.position.index
+            self._send(client, Answer(message.number, index.to_bytes(8)), self._node.now)
+
+        self._update_leadership_view()
+        if not self.admin.denies(client, message, self._client_handler.view):
+            self._client_handler.reads.after_barrier(client, message.number, answer)
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
         """Handle an admin request without catching up first. A serving leader is already up to

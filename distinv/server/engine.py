@@ -169,7 +169,9 @@ class Engine:
         )
         self._older_clients = OlderClients(endpoint.protocol_of)
         self._watchers = watchers = Watchers(timing, limits)
-        self._maintenance = Maintenance(context, lambda: make_snapshot(self.machine), snapshot_sink)
+        self._maintenance = Maintenance(
+            context, lambda: make_snapshot(self.machine), snapshot_sink, self.servers
+        )
         self._proposer = SettingsProposer(node, limits)
         self._ticks = Ticks(node, timing)
         self.leaving = Leaving(node, timing)
@@ -177,6 +179,7 @@ class Engine:
         self._announcer = self.peers.announcer
         self.control = control = backend.control(context, client_handler, self._announcer, keyring)
         self._admin = control.admin
+        control.snapshot_problem = self._maintenance.snapshot_problem
 
         self.applier = Applier(
             context, client_handler, control, self._maintenance, watchers, machine

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
+from distinv._util.field_types import TEXT_CHARS_MAX
+from distinv._util.throttle import Throttle
 from distinv.core.events import StoreDurable
 from distinv.entry import NodeId, Position
+from distinv.errors import StorageError
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context
 from distinv.server.machine import Machine
-from distinv.server.snapshot_fetch import SnapshotFetch, SnapshotSink
+from distinv.server.snapshot_fetch import PIPELINING_SINCE, SnapshotFetch, SnapshotSink
 from distinv.server.snapshot_sender import SnapshotSender, SnapshotSource
-from distinv.wire.messages import SnapshotPart, SnapshotPull
+from distinv.wire.messages import ServerInfo, SnapshotPart, SnapshotPull
 
 
 class Maintenance:
@@ -22,9 +26,10 @@ class Maintenance:
         context: Context,
         make_copy: Callable[[], Callable[[], SnapshotSource]],
         snapshot_sink: SnapshotSink,
+        servers: Callable[[], tuple[ServerInfo, ...]] = tuple,
     ) -> None:
         """The server calls `make_copy` on the event loop. It returns a function that copies the
-        store, and that function runs in a worker thread.
+        store, and that function runs in a worker thread. `servers` lists the cluster's servers.
         """
         timing, limits = context.timing, context.limits
         self._node = context.node
@@ -33,7 +38,20 @@ class Maintenance:
         self._step = context.step
         self._send = context.send
         self.sender = SnapshotSender(make_copy, timing, limits)
-        self.fetch = SnapshotFetch(snapshot_sink, timing, limits)
+        self._endpoint = endpoint = context.endpoint
+        self._log = context.log
+        self._servers = servers
+        self.fetch = SnapshotFetch(
+            snapshot_sink,
+            timing,
+            limits,
+            lambda node: endpoint.protocol_of(node) >= PIPELINING_SINCE,
+        )
+        self._failures: dict[NodeId, str] = {}
+        """The servers that could not provide a snapshot in the current fetch, with the reasons."""
+        self._asked: NodeId | None = None
+        """The server that was last asked in place of one that failed."""
+        self._log_throttle = Throttle(timing.snapshot_rest_us, limits.notices_max)
         self.next_check_at = context.node.now + timing.compact_us
         """Time of the next check for whether the log can be compacted."""
         self.has_work = True
@@ -45,7 +63,7 @@ class Maintenance:
         jobs = []
         copy = self.sender.take_work(machine.position.index, now)
         if copy is not None:
-            jobs.append(BackgroundJob(copy, self.sender.made, self.sender.failed))
+            jobs.append(BackgroundJob(partial(_attempt, copy), self._copied, self.sender.failed))
         if not self._checkpointing and self._checkpoint_due(machine, now):
             self._checkpointing = True
             jobs.append(
@@ -53,6 +71,20 @@ class Maintenance:
             )
         self.has_work = self.sender.wanted or machine.checkpoint_due
         return jobs
+
+    def _copied(self, result: SnapshotSource | StorageError, now: int) -> None:
+        if isinstance(result, StorageError):
+            problem = f"cannot make a snapshot: {result}"
+            self._log(problem, "warning")
+            self.sender.failed(problem[:TEXT_CHARS_MAX], now)
+        else:
+            self.sender.made(result, now)
+
+    def snapshot_problem(self) -> str:
+        """Return the reason why this server cannot send or obtain a snapshot, or ""."""
+        failure = None if self.fetch.source is None else self._failures.get(self.fetch.source)
+        problem = self.sender.problem if failure is None else f"needs a snapshot, but {failure}"
+        return problem[:TEXT_CHARS_MAX]
 
     def _checkpoint_due(self, machine: Machine, now: int) -> bool:
         """Return whether enough has been written to justify a checkpoint, or whether compaction is
@@ -71,7 +103,7 @@ class Maintenance:
         self._step(StoreDurable(index), now)
 
     def on_pull(self, receiver: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
-        """Handle another server's request for a snapshot chunk."""
+        """Handle a request for a snapshot chunk, from another server or for a backup."""
         if self._node.bootstrap is not None:
             return
         base = self._node.log.base.index
@@ -85,20 +117,57 @@ class Maintenance:
         if not self._node.may_fetch_snapshot:
             return  # The leader will report again that this server is behind.
         if self.fetch.source is None:
+            self._failures.clear()
             self._node.log_message(f"requesting a snapshot from {self._node.name_of(source)}")
+        elif source in self._failures:
+            source = self.fetch.source
         self.fetch.want(source, self._node.commit, now)
 
     def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> None:
         """Handle a received snapshot chunk."""
         problem = self.fetch.on_part(source, part, now)
-        if problem:
-            self._node.log_message(f"{self._node.name_of(source)} {problem}", "error")
+        if not problem:
+            if part.head is not None:
+                self._failures.pop(source, None)
+            return
+        names = {server.node: server.name for server in self._servers()}
+        failure = f"{names.get(source) or self._node.name_of(source)} {problem}"
+        if self._log_throttle.allows(str(source), now):
+            self._log(failure, "error")
+        if self.fetch.source is not None:
+            self._failures[source] = failure
+            self._ask_next(now)
+
+    def _ask_next(self, now: int) -> None:
+        """Continue the fetch with the next server that has applied more than this one."""
+        commit = self._node.commit
+        addresses = {
+            NodeId(server.node): server.address
+            for server in self._servers()
+            if server.node != self._node.self_id
+            and server.role != "unreachable"
+            and server.index > commit
+        }
+        if not addresses:
+            return
+        # Take turns even across fetches, because one of the servers may never answer.
+        self._asked = node = min(addresses, key=lambda each: (each <= (self._asked or 0), each))
+        if (address := addresses[node]) is not None and not self._endpoint.connected(node):
+            self._endpoint.connect(node, address, now)
+        self.fetch.want(node, commit, now + self._timing.retry_us)
 
     def on_deadline(self, now: int) -> None:
         self.sender.on_deadline(now)
         asked = self.fetch.on_deadline(self._node.commit, now)
         if asked is not None:
             self._send(*asked, now)
+
+
+def _attempt(copy: Callable[[], SnapshotSource]) -> SnapshotSource | StorageError:
+    try:
+        return copy()
+    except StorageError as error:
+        return error
 
 
 def _nothing() -> None:

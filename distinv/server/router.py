@@ -8,6 +8,7 @@ from typing import Any
 from attrs import frozen
 from msgspec.structs import replace
 
+from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.core import events
 from distinv.entry import NodeId
 from distinv.server.applier import Applier
@@ -76,6 +77,20 @@ class Router:
             self.context.update_leadership_view()
             reads.on_query(client, query)
 
+    def on_snapshot_pull(self, incoming: Incoming, pull: messages.SnapshotPull, now: int) -> None:
+        """Handle a request for a chunk, from a server or from a client that makes a backup."""
+        peer, claims = incoming.peer, incoming.claims
+        if not incoming.fresh or peer in self.peers.other_limits.servers:
+            return
+        if claims is not None:
+            self.context.endpoint.mark_client(peer)
+            denied = self.client_handler.permissions.check_name(claims.name, claims)
+            if denied or not claims.may("operate"):
+                problem = f"denied access: {denied or claims.lacks('operate')}"[:TEXT_CHARS_MAX]
+                self.context.send(peer, messages.SnapshotPart(None, 0, b"", problem), now)
+                return
+        self.maintenance.on_pull(peer, pull, self.applier.machine.position.index, now)
+
     def on_goodbye(self, incoming: Incoming, message: messages.Goodbye, now: int) -> None:
         if incoming.fresh:
             self.context.endpoint.suspend(incoming.peer)
@@ -107,8 +122,6 @@ class Router:
         if not incoming.fresh or peer in self.peers.other_limits.servers:
             return
         match message:
-            case messages.SnapshotPull():
-                self.maintenance.on_pull(peer, message, self.applier.machine.position.index, now)
             case messages.SnapshotPart():
                 self.maintenance.on_part(peer, message, now)
             case messages.Servers():
@@ -175,7 +188,9 @@ _FROM_CLIENTS = (
     *CONTROL_MESSAGES,
 )
 
-WITH_CREDENTIAL = {*_FROM_CLIENTS, messages.Discover, messages.Goodbye} - {messages.KeyRequest}
+WITH_CREDENTIAL = {*_FROM_CLIENTS, messages.Discover, messages.Goodbye, messages.SnapshotPull} - {
+    messages.KeyRequest
+}
 """The messages that a credential holder may send. All others require the cluster key."""
 
 ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
@@ -184,7 +199,7 @@ ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
     messages.Goodbye: Router.on_goodbye,
     messages.Heartbeat: Router.on_heartbeat,
     messages.MulticastBody: Router.on_multicast,
-    messages.SnapshotPull: Router.on_server_message,
+    messages.SnapshotPull: Router.on_snapshot_pull,
     messages.SnapshotPart: Router.on_server_message,
     messages.Servers: Router.on_server_message,
     messages.RequestNotAppended: Router.on_server_message,
