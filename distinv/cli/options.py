@@ -38,7 +38,7 @@ _LOOPS: dict[str, tuple[str, dict[str, Any]]] = {
 """The anyio backend and its options for each value of `--backend`."""
 
 
-def add_network(parser: argparse.ArgumentParser) -> None:
+def add_network(parser: argparse.ArgumentParser, *, required: bool = True) -> None:
     """Add the options that select and reach a cluster, for servers and clients alike."""
     group = parser.add_argument_group("network")
     default = os.environ.get(CLUSTER_VARIABLE)
@@ -46,7 +46,7 @@ def add_network(parser: argparse.ArgumentParser) -> None:
         "--cluster",
         metavar="NAME",
         default=default,
-        required=default is None,
+        required=required and default is None,
         help=f"cluster name (default: the {CLUSTER_VARIABLE} environment variable)",
     )
     group.add_argument(
@@ -98,7 +98,7 @@ def add_json(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the result as one JSON object")
 
 
-def add_client(parser: argparse.ArgumentParser) -> None:
+def add_client(parser: argparse.ArgumentParser, *, required: bool = True) -> None:
     """Add the options of every command that connects to a cluster as a client."""
     add_json(parser)
     parser.add_argument(
@@ -112,7 +112,7 @@ def add_client(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         help="name to record in the ledger (default: the credential's name, or your login name)",
     )
-    add_network(parser)
+    add_network(parser, required=required)
 
 
 def add_partitions(parser: argparse.ArgumentParser) -> None:

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from distinv.cli.options import Commands, add_json, run_on
+from distinv.cli.options import (
+    CLUSTER_VARIABLE,
+    Commands,
+    add_client,
+    add_json,
+    run_on,
+    with_client,
+)
 from distinv.cli.output import say, show_lines
 from distinv.cli.progress import showing_progress
 from distinv.errors import ConfigError
@@ -37,16 +45,19 @@ _LOG_WARNING = (
 
 
 def add_to(commands: Commands) -> None:
-    backup = _add(
-        commands,
+    backup = commands.add_parser(
         "backup",
-        "back up a server's store to a file",
-        "Copy the store of a running or stopped server to FILE. Run this on the server's "
-        "machine. The file serves as a backup of the whole cluster. It contains every command "
-        "that this server has applied.",
-        data="the server's data directory",
-        run=_back_up,
+        help="back up a cluster or a server's store to a file",
+        description="Write a backup of the whole cluster to FILE. With --cluster, download it "
+        "from any machine; this needs the cluster key or the right `operate`, and the file "
+        "contains every acknowledged command. With --data, copy the store of a running or stopped "
+        "server on this machine; the file contains every command that this server has applied.",
     )
+    backup.add_argument(
+        "--data", metavar="DIR", type=_path, help="a server's data directory, instead of --cluster"
+    )
+    add_client(backup, required=False)
+    backup.set_defaults(run=_back_up)
     restore = _add(
         commands,
         "restore",
@@ -123,7 +134,13 @@ def _path(text: str) -> Path:
 
 def _back_up(options: argparse.Namespace) -> int:
     from distinv.runtime.backup import back_up
+    from distinv.runtime.download import download_backup
 
+    if options.data is None and options.cluster is not None:
+        download = partial(download_backup, path=options.file)
+        return _run(options, lambda: with_client(options, download), "backed up")
+    if options.data is None or options.cluster != os.environ.get(CLUSTER_VARIABLE):
+        raise ConfigError("exactly one of --cluster NAME and --data DIR is required")
     return _run(options, lambda: back_up(options.data, options.file), "backed up")
 
 

@@ -18,11 +18,11 @@ from distinv._util import clock as machine
 from distinv.client import backend, client
 from distinv.client import driver as client_driver
 from distinv.config import SECOND
-from distinv.runtime import driver, identity_check, startup
+from distinv.runtime import download, driver, identity_check, startup
 from distinv.testing.virtual_loop import jumping_loop
 
 _READERS: tuple[ModuleType, ...] = (
-    *(machine, driver, startup, identity_check),
+    *(machine, download, driver, startup, identity_check),
     *(client_driver, client, backend),
 )
 """Modules that read the clock through the name `monotonic_us`.

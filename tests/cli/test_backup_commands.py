@@ -207,3 +207,16 @@ def test_data_option_accepts_the_current_directory(
     monkeypatch.chdir(tmp_path / "new")
     assert distinv("restore", "../b", "--data", ".").status == 0
     assert (tmp_path / "new" / "store.sqlite3").is_file()
+
+
+def test_backup_from_a_cluster_can_be_verified(
+    shop: CommandLine, distinv: CommandLine, tmp_path: Path
+) -> None:
+    path = str(tmp_path / "shop.backup")
+    assert shop("backup", path).out.startswith("backed up cluster 'cli-")
+    assert distinv("verify", path).status == 0
+
+
+@pytest.mark.parametrize("source", [(), ("--cluster", "shop", "--data", "node")])
+def test_backup_needs_exactly_one_source(distinv: CommandLine, source: tuple[str, ...]) -> None:
+    assert "exactly one of --cluster" in error_message(distinv("backup", "file", *source))
