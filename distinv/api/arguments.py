@@ -20,7 +20,7 @@ from distinv.model import EPOCH, AttributeValue, Count, Cursor, Line, Lines, Res
 
 def text(value: Any) -> Any:
     """Convert a `str` subclass (from an enum or NumPy, say) to `str`; pass other values through."""
-    return str.__str__(value) if isinstance(value, str) and type(value) is not str else value
+    return str.__str__(value) if type(value) is not str and isinstance(value, str) else value
 
 
 def exact_int(value: Any) -> Any:
@@ -66,25 +66,36 @@ _OPTIONS = frozenset({"reason", "reference", "note", "occurred_at", "idempotency
 
 def check_keywords(options: Mapping[str, Any], known: frozenset[str], what: str) -> None:
     """Raise TypeError if `options` contains a keyword that is not in `known`."""
-    if not options.keys() <= known:
+    if not known.issuperset(options):
         unknown, names = min(options.keys() - known), ", ".join(sorted(known))
         raise TypeError(f"unknown option {unknown!r}; {what} accepts {names}")
 
 
 def metadata_of(options: Mapping[str, Any]) -> Metadata:
-    """Return the metadata in a command's options. Raises TypeError for an unknown option."""
+    """Return the metadata in a command's options, for `commands.check_metadata` to validate.
+
+    Raises TypeError for an unknown option.
+    """
     if not options:
         return commands.NO_METADATA
     check_keywords(options, _OPTIONS, "a command")
-    reason, reference, note = (options.get(name) for name in ("reason", "reference", "note"))
+    reason, reference, note = options.get("reason"), options.get("reference"), options.get("note")
     at = options.get("occurred_at")
     if reason is None and reference is None and note is None and at is None:
         return commands.NO_METADATA
-    for what, value in (("A reason", reason), ("A reference", reference), ("A note", note)):
-        if value is not None:
-            check_text(what, value, LIMITS.note_chars)
-    occurred_at_us = None if at is None else time_us_of(at)
-    return Metadata(text(reason) or "", text(reference) or "", text(note) or "", occurred_at_us)
+    return Metadata(
+        "" if reason is None else _text_option("A reason", reason),
+        "" if reference is None else _text_option("A reference", reference),
+        "" if note is None else _text_option("A note", note),
+        None if at is None else time_us_of(at),
+    )
+
+
+def _text_option(what: str, value: Any) -> Any:
+    if type(value) is str:
+        return value
+    check_text(what, value, LIMITS.note_chars)
+    return text(value)
 
 
 def with_defaults(about: Metadata, common: Metadata) -> Metadata:
@@ -104,14 +115,14 @@ def time_us_of(at: datetime) -> int:
 
 def duration_us(what: str, seconds: float) -> int:
     """Convert a positive number of seconds to microseconds, or raise InvalidRequest."""
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < 1e12:
+    if type(seconds) is bool or not isinstance(seconds, (int, float)) or not 0 < seconds < 1e12:
         raise InvalidRequest(f"{what} must be a positive number of seconds, not {seconds!r:.60}.")
     return max(1, round(seconds * SECOND))
 
 
 def id_of(value: Any) -> Any:
     """Return the id of a reservation or stocktake, given either the object or its id."""
-    return exact_int(value.id if isinstance(value, Reservation | Count) else value)
+    return exact_int(value.id if isinstance(value, (Reservation, Count)) else value)
 
 
 def attributes_of(

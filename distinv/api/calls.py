@@ -763,6 +763,7 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
             rejected operation, whose index is in `error.operation`.
     """
     common = metadata_of(options)
+    commands.check_metadata(common)
     operations: list[Operation] = []
     by_default: list[str] = []
     for call in ops:
@@ -811,7 +812,8 @@ def _check_key(key: str) -> None:
         raise InvalidRequest(
             f"An idempotency key must be a string of 1 to {LIMITS.key_chars} characters."
         )
-    commands.check_key(key)
+    if ":" in key:  # Only such a key can have the reserved form of a session key.
+        commands.check_key(key)
 
 
 # --- Derived methods --------------------------------------------------------------------------
