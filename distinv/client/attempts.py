@@ -21,12 +21,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections import Counter, OrderedDict
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
 from typing import TypeAlias, TypeVar
 
-from attrs import Factory, define
+import msgspec
 
 from distinv._util.threads import native_lock
 from distinv.errors import (
@@ -56,16 +56,16 @@ _FILTER_BYTES = 1 << 21
 _ADVICE = "Send it again with the same key, or use `resolve(error.idempotency_key)`."
 
 
-@define(eq=False)
-class _Key:
-    in_flight: int = 0
+class _Key(msgspec.Struct, eq=False):
+    in_flight: list[Attempts] = []
+    """The client of each call in flight."""
     events: int = 0
     """Counter that increases whenever an attempt starts or is interrupted.
 
     A call compares this counter before and after it runs. If the counter has changed, the call's
     result may not be final.
     """
-    doubts: dict[int, dict[int, int]] = Factory(dict)
+    doubts: dict[int, dict[int, int]] = {}
     """The number of each session's last abandoned command, stored as
     `doubts[cluster_id][session_id]`.
 
@@ -129,10 +129,10 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_TABLE.renew_lock)
 
 
-@define(eq=False)
-class Attempt:
+class Attempt(msgspec.Struct, eq=False):
     """One call with an idempotency key."""
 
+    owner: Attempts
     key: str
     entry: _Key
     events: int
@@ -150,17 +150,14 @@ class Attempts:
     def __init__(self, cluster_name: str, cluster_id: Callable[[], int] = lambda: 0) -> None:
         self._cluster_name = cluster_name
         self._cluster_id = cluster_id
-        self._in_flight = Counter[str]()
-        """Number of this client's calls in flight, by key."""
 
     def begin(self, key: str) -> Attempt:
         """Register a call before it is sent. The caller must then call `end` exactly once."""
         with _TABLE.lock:
             entry = _TABLE.enter((self._cluster_name, key))
-            entry.in_flight += 1
+            entry.in_flight.append(self)
             _TABLE.in_flight += 1
-            self._in_flight[key] += 1
-            return Attempt(key, entry, entry.events, entry.in_flight == 1)
+            return Attempt(self, key, entry, entry.events, len(entry.in_flight) == 1)
 
     def end(self, attempt: Attempt, error: DistinvError | None) -> DistinvError | None:
         """Record that a call has ended. Return the error that its caller should see.
@@ -170,11 +167,8 @@ class Attempts:
         """
         key, entry = attempt.key, attempt.entry
         with _TABLE.lock:
-            entry.in_flight -= 1
+            entry.in_flight.remove(self)
             _TABLE.in_flight -= 1
-            self._in_flight[key] -= 1
-            if not self._in_flight[key]:
-                del self._in_flight[key]
             if error is not None and not isinstance(error, OutcomeUnknown):
                 error = self._checked(key, error)
             if error is None or isinstance(error, OutcomeUnknown):
@@ -193,7 +187,7 @@ class Attempts:
         """Mark the outcome of a call as known, because the caller has received the result or the
         rejection.
         """
-        if isinstance(answer, Reservation | Count) and answer.replayed:
+        if isinstance(answer, (Reservation, Count)) and answer.replayed:
             return  # The call still has to read the current state, which can fail.
         if attempt.was_first or not isinstance(answer, DistinvError):
             with _TABLE.lock:
@@ -218,7 +212,8 @@ class Attempts:
     def has_overtaken(self, attempt: Attempt) -> bool:
         """Return whether another client may still be running an earlier call with the same key."""
         with _TABLE.lock:
-            return not attempt.was_first and attempt.entry.in_flight > self._in_flight[attempt.key]
+            clients = attempt.entry.in_flight
+            return not attempt.was_first and any(client is not self for client in clients)
 
     def abandoned(self, key: str) -> list[str]:
         """Return the session keys of the abandoned attempts that used this idempotency key."""

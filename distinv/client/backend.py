@@ -14,6 +14,7 @@ import anyio
 import anyio.to_thread
 
 from distinv._util.clock import monotonic_us
+from distinv._util.eventloop import Future
 from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
@@ -23,7 +24,8 @@ from distinv.api.values import RejectionError, Resolution
 from distinv.api.watching import Watch
 from distinv.client.attempts import Attempt, Attempts, is_rejection, still_unknown
 from distinv.client.availability import RETRY_AFTER
-from distinv.client.driver import ClientDriver, Waiter
+from distinv.client.driver import ClientDriver, yield_to_io
+from distinv.client.open_calls import Completion
 from distinv.config import SECOND, Timing
 from distinv.credentials import Claims
 from distinv.errors import (
@@ -33,6 +35,7 @@ from distinv.errors import (
     IdempotencyKeyReused,
     InvalidRequest,
     OutcomeUnknown,
+    Overloaded,
     PermissionDenied,
     Unavailable,
     VersionMismatch,
@@ -45,9 +48,9 @@ from distinv.model import Receipt
 from distinv.wire.endpoint import Endpoint
 
 T = TypeVar("T")
-_Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
-"""A submitted command, as the tuple (call, waiter, attempt, deadline). The attempt is None without
-an idempotency key.
+_Begun: TypeAlias = tuple[Call[T], int, Future[Completion], Attempt | None, int]
+"""A submitted command, as the tuple (call, id, future, attempt, deadline). The attempt is None
+without an idempotency key.
 """
 
 _TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND
@@ -111,26 +114,34 @@ class ClientBackend(Backend):
             if (checked := attempts.checked(key, error)) is error:
                 raise
             raise checked from error
-        body, deadline, submit = call.encode(), self.deadline(timeout), driver.session.submit
+        body, now = call.encode(), monotonic_us()
+        deadline = now + (self.timeout_us if timeout is None else span_us(timeout))
         attempt = attempts.begin(key) if key else None
-        # The key is withheld from the session, so that OutcomeUnknown carries the session and
-        # number of this attempt.
-        waiter = await driver.begin(
-            lambda now: submit(body, now, deadline, None, trace),
-            None if attempt is None else partial(attempts.end, attempt),
-        )
-        return call, waiter, attempt, deadline
+        try:
+            # The key is withheld from the session, so that OutcomeUnknown carries the session and
+            # number of this attempt.
+            id = driver.session.submit(body, now, deadline, None, trace)
+        except DistinvError as error:
+            reported = error if attempt is None else attempts.end(attempt, error) or error
+            if isinstance(error, Overloaded):
+                await yield_to_io()
+            if reported is error:
+                raise
+            raise reported from error
+        return call, id, driver.track(id, now, attempt), attempt, deadline
 
     async def end(self, begun: _Begun[T]) -> T:
-        call, waiter, attempt, deadline = begun
-        assert self.driver is not None
+        call, id, future, attempt, deadline = begun
         try:
-            # This returns even if the client has been closed.
-            completion = await self.driver.end(waiter)
-        except OutcomeUnknown as error:
-            if attempt is None and error.idempotency_key:
-                self.attempts.doubt(error.idempotency_key)
+            completion = await future  # This returns even if the client has been closed.
+        except BaseException:  # Cancellation.
+            assert self.driver is not None
+            self.driver.detach(id)
             raise
+        if (failure := completion.error) is not None:
+            if attempt is None and isinstance(failure, OutcomeUnknown) and failure.idempotency_key:
+                self.attempts.doubt(failure.idempotency_key)
+            raise failure
         assert completion.value is not None
         if attempt is None:
             return call.value(completion.value, session_key(completion.session, completion.number))

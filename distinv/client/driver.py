@@ -11,13 +11,13 @@ import logging
 import os
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
-from typing import NamedTuple, TypeAlias
 
 import anyio.lowlevel
 from anyio.abc import TaskGroup
 
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Alarm, Future, future_maker
+from distinv.client.attempts import Attempt
 from distinv.client.availability import ConnectionLog
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
@@ -39,15 +39,12 @@ def log_plugin_error(text: str, error: Exception) -> None:
     LOGGER.error("%s: %r", text, error, exc_info=error)
 
 
-OnEnd: TypeAlias = Callable[[DistinvError | None], DistinvError | None]
-"""Callback that receives a call's error (None on success), and returns the error to report."""
+async def yield_to_io() -> None:
+    """Let other tasks run before raising `Overloaded`.
 
-
-class Waiter(NamedTuple):
-    """A call's id, and the future for its completion."""
-
-    call: int
-    completion: Future[Completion]
+    Otherwise, a caller that retries in a tight loop would starve the I/O loop.
+    """
+    await anyio.lowlevel.checkpoint()
 
 
 class ClientDriver:
@@ -70,7 +67,7 @@ class ClientDriver:
         self._begun = 0
         """Number of calls submitted since the last turn."""
         self._waiters: dict[int, Future[Completion]] = {}
-        self._on_end: dict[int, OnEnd] = {}
+        self._attempts: dict[int, Attempt] = {}
         self._probing: dict[Address, None] = {}
         self._connection_log = ConnectionLog(cluster_name)
         self._alarm = Alarm()
@@ -99,57 +96,49 @@ class ClientDriver:
                 self._transport.send(self.session.goodbye(monotonic_us()))
 
     async def call(self, submit: Callable[[int], int]) -> Completion:
-        """Submit a call and wait for its completion. See `begin` and `end`."""
-        return await self.end(await self.begin(submit))
+        """Submit a call, wait for its completion, and raise its error if it failed.
 
-    async def begin(self, submit: Callable[[int], int], on_end: OnEnd | None = None) -> Waiter:
-        """Submit a call, and return a waiter to pass to `end`.
-
-        `submit` receives the current time and calls a method of the session. `on_end` is called
-        exactly once, even if the call is not accepted, is cancelled, or is never awaited.
-
-        This method yields to other tasks before it raises `Overloaded`, so that a caller that
-        retries in a tight loop cannot starve the I/O loop.
+        `submit` receives the current time and calls a method of the session.
         """
         now = monotonic_us()
         try:
             call = submit(now)
-        except DistinvError as error:
-            reported = error if on_end is None else on_end(error) or error
-            if isinstance(error, Overloaded):
-                await anyio.lowlevel.checkpoint()
-            if reported is error:
-                raise
-            raise reported from error
-        if on_end is not None:
-            self._on_end[call] = on_end
-        completion = self._waiters[call] = self._new_future()
+        except Overloaded:
+            await yield_to_io()
+            raise
+        try:
+            completion = await self.track(call, now)
+        except BaseException:  # Cancellation.
+            self.detach(call)
+            raise
+        if completion.error is not None:
+            raise completion.error
+        return completion
+
+    def track(self, call: int, now: int, attempt: Attempt | None = None) -> Future[Completion]:
+        """Schedule the sending of a call that was just submitted, and return its future.
+
+        `attempt` is ended exactly once, even if the call is detached or never awaited.
+        """
+        if attempt is not None:
+            self._attempts[call] = attempt
+        future = self._waiters[call] = self._new_future()
         self._begun += 1
         if self._begun == 1:
             self._alarm.ring()  # One wakeup covers all calls submitted before the next turn.
         elif self._begun == _CALLS_PER_TURN:
             with self._failing_calls_on_error():
                 self._turn(now)
-        return Waiter(call, completion)
+        return future
 
-    async def end(self, waiter: Waiter) -> Completion:
-        """Wait for a call to complete, and raise its error if it failed.
-
-        If the wait is cancelled, the call is detached from the session.
-        """
-        try:
-            completion = await waiter.completion
-        except BaseException:  # Cancellation.
-            if self._waiters.pop(waiter.call, None) is not None:
-                error = self.session.detach(waiter.call)
-                if (on_end := self._on_end.pop(waiter.call, None)) is not None:
-                    error = on_end(error)
-                self.left = error or self.left
-                self._alarm.ring()
-            raise
-        if completion.error is not None:
-            raise completion.error
-        return completion
+    def detach(self, call: int) -> None:
+        """Drop a call whose wait was cancelled, unless it has already completed."""
+        if self._waiters.pop(call, None) is not None:
+            error = self.session.detach(call)
+            if (attempt := self._attempts.pop(call, None)) is not None:
+                error = attempt.owner.end(attempt, error)
+            self.left = error or self.left
+            self._alarm.ring()
 
     def wake(self) -> None:
         """Run a turn soon, to send the messages that were queued outside a call."""
@@ -235,9 +224,9 @@ class ClientDriver:
 
     def _deliver_completions(self) -> None:
         for completion in self.session.take_completions():
-            on_end = self._on_end.pop(completion.call, None)
-            if on_end is not None and (error := on_end(completion.error)) is not completion.error:
-                completion = completion._replace(error=error)
+            attempt = self._attempts.pop(completion.call, None)
+            if attempt is not None:
+                completion.error = attempt.owner.end(attempt, completion.error)
             waiter = self._waiters.pop(completion.call, None)
             if waiter is not None and not waiter.done():
                 waiter.set_result(completion)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from heapq import heapify, heappop, heappush
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
+
+import msgspec
 
 from distinv.errors import DistinvError
 
@@ -13,7 +15,7 @@ allowed for each pending call.
 """
 
 
-class Completion(NamedTuple):
+class Completion(msgspec.Struct):
     """The result of a call: either a value or an error, never both."""
 
     call: int
