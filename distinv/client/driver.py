@@ -1,8 +1,9 @@
 """The client's I/O loop, which drives the session and delivers the results of calls.
 
 Two tasks run turns, and a turn never awaits. One task runs when datagrams arrive, and the other
-when calls are submitted or a timer is due. Calls submitted together share a turn, and therefore
-datagrams. In a large burst, the first calls are sent early, so that the servers can start working.
+when calls are submitted or completed, or a timer is due. Calls submitted together share a turn, and
+therefore datagrams. In a large burst, the first calls are sent early, so that the servers can start
+working.
 """
 
 from __future__ import annotations
@@ -171,7 +172,13 @@ class ClientDriver:
                 now = monotonic_us()
                 for data, address in batch:
                     session.receive(data, address, now)
-                self._turn(now)
+                if session.completions:
+                    # The callers wake first, so one turn can also send their next calls.
+                    session.update_timers(now)
+                    self._report()
+                    self._alarm.ring()
+                else:
+                    self._turn(now)
 
     async def _tick(self) -> None:
         with self._failing_calls_on_error(), closing(self._alarm):
@@ -202,13 +209,17 @@ class ClientDriver:
         datagrams = session.flush(now)
         if datagrams:
             self._transport.send(datagrams)
-        if session.completions:
-            self._deliver_completions()
-        if session.notices:
-            for notice in session.take_notices():
-                self._note(notice)
+        if session.completions or session.notices:
+            self._report()
         self._due = session.deadline()
         self._alarm.set(max(0, self._due - now) / SECOND)
+
+    def _report(self) -> None:
+        """Deliver the session's completions, and log its notices."""
+        self._deliver_completions()
+        if self.session.notices:
+            for notice in self.session.take_notices():
+                self._note(notice)
 
     def _note(self, notice: Notice) -> None:
         """Log a warning, unless it has already been logged."""

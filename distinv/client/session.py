@@ -396,6 +396,11 @@ class ClientSession:
             self._pump(now)
         if self._endpoint.events:
             self._take_events(now)
+        self.update_timers(now)
+        return self._endpoint.flush(now)
+
+    def update_timers(self, now: int) -> None:
+        """Tell the router whether a response is still pending. `flush` includes this step."""
         awaiting_reply = (
             self._stream.in_flight
             or (self._checking and self._history.in_flight and bool(self._calls.open))
@@ -403,7 +408,6 @@ class ClientSession:
             or (bool(self._reads.open) and self._reads.in_flight)
         )
         self._router.update(now, awaiting_reply=awaiting_reply, has_calls=bool(self._calls.open))
-        return self._endpoint.flush(now)
 
     # --- The `Requests` interface, used by the router -----------------------------------------
 

@@ -530,3 +530,14 @@ async def test_idempotency_key_deduplicates_across_clients() -> None:
                 await inventory.receive({"a": 2}, idempotency_key="order-1")
             assert await inventory.resolve("order-2") is None
             assert (await inventory.level("a")).on_hand == 1
+
+
+async def test_calls_without_a_pause_restore_the_timeout_after_an_overload() -> None:
+    shop = Shop()
+    async with shop.server(), shop.client() as inventory:
+        await inventory.put_item("tea")
+        silence = backend_of(inventory).opened().session._router._silence
+        usual_us = silence.timeout_us
+        silence.was_busy()
+        await inventory.receive({"tea": 1})
+        assert silence.timeout_us == usual_us
