@@ -12,6 +12,7 @@ from typing import Any
 from distinv.core.events import FetchSnapshot, Probe, ReadFailed, ReadReady, Send
 from distinv.core.quorum import has_readable_voters
 from distinv.core.replica import Replica
+from distinv.core.votes import reconsider_pre_vote
 from distinv.entry import Position, follows
 from distinv.wire.messages import (
     Append,
@@ -340,6 +341,7 @@ class Follower:
             f"suspecting leader {node.name_of(leader)}: {reason} ({silent_ms} ms)", "warning"
         )
         node.become_follower(None, node.leader_ballot)
+        reconsider_pre_vote(node)
         if self._votes():
             node.election_adapter.on_suspect(leader, node.now)
 

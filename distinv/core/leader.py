@@ -1,6 +1,6 @@
 """The leader role: ordering, replicating and committing entries, and stepping down.
 
-One multicast sends each batch to all followers that keep up. A lagging follower is caught up
+`pacing.py` multicasts each batch to the followers that keep up. A lagging follower is caught up
 separately, with a probe and then chunks of entries. It never delays the others, because the leader
 waits for a quorum and not for the slowest follower. No entry is committed by counting replicas
 until the no-op of the leader's own ballot is committed (invariant 4).
@@ -17,13 +17,13 @@ from distinv._util.throttle import Throttle
 from distinv.core.events import (
     LeaderChanged,
     MembersChanged,
-    MulticastMessage,
     NotAppended,
     ReadFailed,
     ReadReady,
     SendEntries,
 )
 from distinv.core.leadership_transfer import LeadershipTransfer
+from distinv.core.pacing import Pacer
 from distinv.core.progress import FollowerProgress, LeaderDiskMonitor, Mode
 from distinv.core.quorum import is_quorum, quorum_value
 from distinv.core.reads import ReadRounds
@@ -84,6 +84,7 @@ class Leader:
             )
             for peer in node.other_voters()
         }
+        self._pacer = Pacer(node, self._peers)
         self._heartbeat_at = node.now
         self._next_check_at = node.now + node.timing.heartbeat_us
         """Time of the next periodic check of the followers.
@@ -151,6 +152,8 @@ class Leader:
         node = self._node
         if self._queue and self.serving and node.durability.writing < WRITES_IN_FLIGHT_MAX:
             self._append_batches()
+        if self._follower_reads or self.transferring:
+            self._pacer.release()
         if self.reads.waiting and self.reads.next_round(node.now, node.timing.read_round_us):
             self._send_heartbeats()
             self._confirm_reads()
@@ -231,10 +234,7 @@ class Leader:
             if progress.verified == previous.index:
                 # The follower had nothing to acknowledge until now.
                 progress.progressed_at = node.now
-        streaming = tuple(peer for peer, each in self._peers.items() if each.mode is Mode.STREAM)
-        if streaming:
-            message = Append(self.ballot, previous, (entry,), node.commit, self.reads.round)
-            node.emit(MulticastMessage(streaming, message))
+        self._pacer.send(Append(self.ballot, previous, (entry,), node.commit, self.reads.round))
 
     # --- responses from followers -------------------------------------------------------------
 
@@ -267,7 +267,7 @@ class Leader:
         if ack.verified > progress.verified:
             progress.verified = ack.verified
             progress.max_verified = max(progress.max_verified, ack.verified)
-            progress.progressed_at = node.now
+            progress.progressed_at = progress.verified_at = node.now
             if ack.verified > node.commit:
                 self._count_acks()
         if isinstance(ack, AppendAck):
@@ -535,10 +535,10 @@ class Leader:
     def deadline(self) -> int | None:
         at = min(self._heartbeat_at, self._next_check_at, self.changes.deadline())
         read = self.reads.deadline(self._node.timing.read_round_us)
-        if read is not None and read < at:
-            at = read
-        until = self.transfer.until
-        return at if until is None else min(at, until)
+        for due in (read, self.transfer.until, self._pacer.release_at):
+            if due is not None and due < at:
+                at = due
+        return at
 
     def discount_pause(self, late_us: int) -> None:
         """Adjust for a pause of this process, so that the followers do not appear silent."""
@@ -550,6 +550,8 @@ class Leader:
         check_due = node.now >= min(self._next_check_at, self._heartbeat_at)
         if check_due:
             self._next_check_at = node.now + node.timing.heartbeat_us
+        if self._pacer.release_at is not None and node.now >= self._pacer.release_at:
+            self._pacer.release()
         if not self._hears_quorum():
             node.log_message("lost contact with a quorum; stepping down", "warning")
             node.become_follower(None, self.ballot)

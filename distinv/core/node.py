@@ -116,6 +116,10 @@ class Node(Replica):
             self._deadline_known = True
         return self._deadline
 
+    def on_earlier_deadline(self) -> None:
+        """Invalidate the cached deadline, because a routine event has started a timer."""
+        self._deadline_known = False
+
     def is_due(self, now: int) -> bool:
         self._deadline_known = False
         due = self.deadline()
@@ -411,7 +415,7 @@ def _on_end_turn(node: Node, event: EndTurn) -> None:
     node.role.end_turn()
     if node.role.reads.waiting:
         # A read index request may have been sent, and its retry will be due soon.
-        node._deadline_known = False
+        node.on_earlier_deadline()
     if node.log.last_time_us > node.log_time.latest_us:
         node.log_time.observe(node.log.last_time_us, node.now)
     write = node.durability.take_write(node.log.last_index, node.now)
@@ -523,8 +527,8 @@ def _for_leader(node: Node, source: NodeId, message: Any) -> None:
 _ROUTINE = frozenset(
     {Received, Persisted, EntryApplied, Submit, EndTurn, Append, AppendAck, Heartbeat, HeartbeatAck}
 )
-"""Frequent event and message types that do not invalidate the cached deadline. They never make the
-deadline earlier.
+"""Frequent event and message types that do not invalidate the cached deadline. If they make the
+deadline earlier, they call `on_earlier_deadline`.
 """
 
 _EVENTS: dict[type, Callable[[Node, Any], None]] = {

@@ -20,7 +20,7 @@ class Mode(Enum):
     CATCH_UP = "catch up"
     """The follower receives entries in chunks, and must acknowledge each before the next."""
     STREAM = "stream"
-    """The follower receives every batch by multicast as it is appended."""
+    """The follower receives every batch by multicast (see `pacing.py`)."""
 
 
 @define
@@ -32,6 +32,8 @@ class FollowerProgress:
     progressed_at: int
     verified: int = 0
     """Highest index that the follower has acknowledged as durable and verified."""
+    verified_at: int = 0
+    """Time at which `verified` last increased."""
     sent: int = 0
     """Last index sent during catch-up."""
     covered: int = 0

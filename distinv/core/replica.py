@@ -31,7 +31,7 @@ from distinv.storage.api import (
     PromiseRecord,
     TruncateRecord,
 )
-from distinv.wire.messages import BallotRejected, Promise
+from distinv.wire.messages import BallotRejected, PreVote, Promise
 
 # --- campaigns --------------------------------------------------------------------------------
 # A node's knowledge of its own and other servers' campaigns since it last had a leader.
@@ -178,6 +178,8 @@ class Replica(Sequencer):
         self.promise_write_id = 0
         """Id of the write that makes `promised` durable."""
         self.last_promise: Promise | None = None
+        self.denied_pre_vote: tuple[NodeId, PreVote, int] | None = None
+        """The sender, content and time of the last pre-vote, if this server denied it."""
         self.refresh_voters()
 
         self.protocols = Protocols(self.limits.servers_max)
@@ -447,3 +449,6 @@ class Replica(Sequencer):
 
     @abstractmethod
     def may_campaign(self) -> bool: ...
+
+    @abstractmethod
+    def on_earlier_deadline(self) -> None: ...

@@ -26,6 +26,19 @@ def on_pre_vote(node: Replica, source: NodeId, message: PreVote) -> None:
     granted = not node.hears_leader()
     leader = 0 if granted else node.leader or 0
     node.send(source, PreVoteReply(message.number, granted, node.promised, leader))
+    node.denied_pre_vote = None if granted else (source, message, node.now)
+
+
+def reconsider_pre_vote(node: Replica) -> None:
+    """Answer a recently denied pre-vote again, because this server has now lost its leader too.
+
+    A follower that gets entries in batches (`pacing.py`) notices a failure before the others do.
+    Its campaign would otherwise stand still until its next retry.
+    """
+    if node.denied_pre_vote is not None:
+        source, message, denied_at = node.denied_pre_vote
+        if node.now - denied_at <= node.timing.append_hold_us:
+            on_pre_vote(node, source, message)
 
 
 def was_removed(node: Replica, source: NodeId, voters_index: int) -> bool:

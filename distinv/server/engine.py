@@ -17,6 +17,7 @@ from random import Random
 from typing import Any, cast
 
 import msgspec
+from attrs import evolve
 
 from distinv._util.throttle import Throttle
 from distinv.config import Config
@@ -132,6 +133,9 @@ class Engine:
             reset_links=lambda now: self._router.reset_links(now),
             log=self._lines.append,
         )
+        if self.multicaster.strategy is not None:
+            # A strategy sends one stream to all followers, so none can be left out for a while.
+            timing = evolve(timing, append_hold_us=0)
         startup = Startup(
             self_id=self_id,
             server_name=settings.server_name,

@@ -1,0 +1,102 @@
+"""Sends new entries at once to the followers that complete a quorum, and in batches to the others.
+
+A follower spends more time on waking up, syncing and acknowledging than on a small entry itself.
+Only the fastest followers are needed for a commit, so the others can handle many entries together.
+
+Time is divided into periods of `Timing.append_hold_us`. The first entry of a period goes to all
+followers. Those that acknowledge it first get the remaining entries of the period immediately, and
+the entries are held back from the rest. This happens only if the previous period was busy.
+
+Invariants:
+
+1. A streaming follower is sent every entry, in order, at most `append_hold_us` after it is
+   appended. If a fast follower fails or slows down, a commit thus waits at most that much longer,
+   and the next period chooses another follower.
+2. Only entries with commands are held back, and none while a follower waits for a read index or
+   leadership is being transferred.
+
+Safety does not depend on this module, because the network may delay any message in the same way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from distinv.core.events import MulticastMessage
+from distinv.core.progress import FollowerProgress, Mode
+from distinv.core.quorum import is_quorum
+from distinv.core.replica import Replica
+from distinv.entry import Entry, EntryKind, NodeId
+from distinv.wire.messages import Append
+
+_BUSY_ENTRIES = 4
+"""Number of entries that make a period busy. With fewer, a batch would save next to nothing."""
+
+
+class Pacer:
+    """Sends one leader's new entries to its streaming followers."""
+
+    def __init__(self, node: Replica, peers: Mapping[NodeId, FollowerProgress]) -> None:
+        self._node = node
+        self._peers = peers
+        self._period_ends_at = 0
+        self._first_index = node.log.last_index
+        """Index of the first entry of the period."""
+        self._was_busy = False
+        self._spare: list[NodeId] = []
+        """The followers from which `_held` is held back."""
+        self._held: list[Append] = []
+        self._held_bytes = 0
+        self.release_at: int | None = None
+        """Time at which to call `release`, or None if nothing is held back."""
+
+    def send(self, message: Append) -> None:
+        """Send the `Append` of one new entry."""
+        node = self._node
+        (entry,) = message.entries
+        if node.now >= self._period_ends_at or not self._may_hold(entry):
+            self.release()
+            is_recent = node.now < self._period_ends_at + node.timing.append_hold_us
+            self._was_busy = is_recent and entry.index - self._first_index >= _BUSY_ENTRIES
+            self._period_ends_at = node.now + node.timing.append_hold_us
+            self._first_index = entry.index
+        elif self._was_busy and not self._held and node.commit >= self._first_index:
+            self._spare = self._not_needed()
+        if self._spare:
+            if not self._held:
+                self.release_at = node.now + node.timing.append_hold_us
+                node.on_earlier_deadline()
+            self._held.append(message)
+            self._held_bytes += len(entry.payload)
+        self._multicast(message, to_spare=False)
+
+    def release(self) -> None:
+        """Send the entries that are held back, in one message."""
+        if self._held:
+            first, last = self._held[0], self._held[-1]
+            entries = tuple([each.entries[0] for each in self._held])
+            message = Append(first.ballot, first.previous, entries, self._node.commit, last.round)
+            self._multicast(message, to_spare=True)
+            self._spare, self._held, self._held_bytes, self.release_at = [], [], 0, None
+
+    def _may_hold(self, entry: Entry) -> bool:
+        size = self._held_bytes + len(entry.payload)
+        return entry.kind == EntryKind.COMMANDS and size <= self._node.limits.pull_bytes
+
+    def _not_needed(self) -> list[NodeId]:
+        """Return the followers that are left once the fastest ones have completed a quorum."""
+        node, peers = self._node, self._peers
+        rest = sorted(peers, key=lambda peer: (peers[peer].verified, -peers[peer].verified_at))
+        needed = [node.self_id]
+        while rest and not is_quorum(node.sets, needed):
+            needed.append(rest.pop())
+        return rest
+
+    def _multicast(self, message: Append, *, to_spare: bool) -> None:
+        receivers = [
+            peer
+            for peer, each in self._peers.items()
+            if each.mode is Mode.STREAM and (peer in self._spare) == to_spare
+        ]
+        if receivers:
+            self._node.emit(MulticastMessage(tuple(receivers), message))
