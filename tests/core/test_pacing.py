@@ -136,6 +136,7 @@ def test_failover_takes_at_most_one_more_round_trip(spare: int, sales: int) -> N
 def test_old_pre_vote_is_not_answered_again() -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
+    cluster.sent.clear()
     cluster[2].turn(events.Received(NodeId(3), PreVote(7, Ballot(9, NodeId(3)), 1)))
     leader.crash()
     assert cluster.run(400, lambda: cluster[2].node.leader is None)
