@@ -27,12 +27,14 @@ from distinv.inventory.protocol.outcomes import (
     with_message,
 )
 from distinv.inventory.protocol.rejections import Reason, Value, code_of, reason_of
-from distinv.inventory.state.keys import KeyRow, KeyTable
+from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.tables import Tables
 
 require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inventory/apply/")
 
 _encode = msgspec.msgpack.Encoder().encode
+_KEY_EFFECT = (Kind.KEY, NO_METADATA, (), None, None)
+"""The fields of the `history.Effect` that records a key, except for its subject."""
 _FEW_LINES = 100
 """A command with at most this many lines is small enough to skip the size checks."""
 
@@ -112,7 +114,7 @@ class Execution:
         key, payload = command.key, b""
         if key:
             payload = payload_hash(command)
-            if (outcome := self._look_up(key, payload)) is not None:
+            if not self._keys.is_free(key) and (outcome := self._look_up(key, payload)):
                 return outcome
         limits, first = self._limits, command.operations[0]
         # A single operation needs an undo log only if its effects might turn out too large.
@@ -127,8 +129,8 @@ class Execution:
             max(self.seq, self.skipped_to) + 1,
             self.time_us,
             actor,
-            undoable=undoable,
-            protocol=self.protocol,
+            undoable,
+            self.protocol,
         )
         try:
             for transaction.at, operation in enumerate(command.operations):
@@ -149,8 +151,8 @@ class Execution:
         if thresholds.crossed:
             self._add_signals(transaction)
         if key:
-            transaction.record(Kind.KEY, NO_METADATA, subject=KeyUse(key, payload))
-            self._keys.put(KeyRow(key, self.seq, self.time_us, payload))
+            transaction.effects.append((*_KEY_EFFECT, KeyUse(key, payload)))
+            self._keys.put(key, self.seq, self.time_us, payload)
         self._tables.ledger.add(self.seq, self.time_us, actor, transaction.effects)
         if last and self.protocol >= 2:
             self.emit_pending_signals(last)

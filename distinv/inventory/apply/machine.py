@@ -16,7 +16,7 @@ from contextlib import closing, contextmanager
 from functools import lru_cache
 from hashlib import blake2b
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import Self
 
 import msgspec
 
@@ -113,7 +113,7 @@ from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import LimitUse, are_known, encode_limits, with_shared_limits
 
 
-class Applied(NamedTuple):
+class Applied(msgspec.Struct, frozen=True, gc=False):
     """The result of applying one log command."""
 
     session: int

@@ -44,6 +44,9 @@ def check_location(name: object, limits: Limits = LIMITS) -> None:
 
 def check_field(reason: Reason, value: object, most: int) -> None:
     """Validate a text field of a command. Raises InvalidRequest with the reason `reason`."""
+    # Check the common case inline to avoid a function call.
+    if type(value) is str and value.isascii() and len(value) <= most and "\0" not in value:
+        return
     if not is_text(value, most):
         raise error_of(reason, most, _show(value))
 

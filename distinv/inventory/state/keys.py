@@ -114,6 +114,10 @@ class KeyTable:
         if keys:
             self._index.screen(keys)
 
+    def is_free(self, key: str) -> bool:
+        """Return True if `screen` has shown that `key` can be stored. If not, call `get`."""
+        return self.count == 0 < self.limit and self._index is not None and key in self._index.new
+
     def get(self, key: str, now_us: int) -> KeyRow | None:
         """Return the row of a key, or None if it is unknown or has expired by `now_us`."""
         self._due = None
@@ -149,13 +153,14 @@ class KeyTable:
         """
         self.expired_us = max(self.expired_us, now_us - self._limits.keys_kept_us)
 
-    def put(self, row: KeyRow) -> None:
-        """Store a key for which `get` has just returned None."""
+    def put(self, key: str, seq: int, time_us: int, payload: bytes) -> None:
+        """Store a key that is free, or for which `get` has just returned None."""
         if self._index is not None:
-            self._index.add(row.key, row.seq)
-            if self.limit >= NO_KEY_LIMIT and row.time_us:
+            self._index.add(key, seq)
+            if self.limit >= NO_KEY_LIMIT and time_us:
                 return
-        if self._due is not None:
+        row = KeyRow(key, seq, time_us, payload)
+        if self.count and self._due is not None:
             self.write()
             self._forget(self._due)
         if self.count == 0:
