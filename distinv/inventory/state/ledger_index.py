@@ -110,11 +110,11 @@ class HashIndex:
         )
         return (seq for (seq,) in rows)
 
-    def _write_shard(self, shard: int, part: str) -> None:
-        """Move one shard into the table. `part` is an SQL expression, in which `?2` is the seq."""
+    def _write_shard(self, shard: int, parts: list[int]) -> None:
+        """Move one shard into the table. `parts` gives the part of each entry."""
         self._database.executemany(
-            f"INSERT OR IGNORE INTO {self._TABLE} VALUES ({part}, ?1, ?2)",
-            zip(self._hashes[shard], self._seqs[shard], strict=True),
+            f"INSERT OR IGNORE INTO {self._TABLE} VALUES (?, ?, ?)",
+            zip(parts, self._hashes[shard], self._seqs[shard], strict=True),
         )
         self._clear(shard)
         self.unlogged = []
@@ -148,10 +148,9 @@ class ReferenceIndex(HashIndex):
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the table."""
-        seqs, bits = self._seqs[shard], GENERATION_BITS
-        if seqs and [seqs[0] >> bits, seqs[-1] >> bits] != self.parts[-1:] * 2:
-            self.parts = sorted({*self.parts, *(seq >> bits for seq in seqs)})
-        self._write_shard(shard, f"?2 >> {bits}")
+        parts = [seq >> GENERATION_BITS for seq in self._seqs[shard]]
+        self.parts = sorted({*self.parts, *parts})
+        self._write_shard(shard, parts)
 
 
 class KeyIndex(HashIndex):
@@ -215,7 +214,7 @@ class KeyIndex(HashIndex):
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the first tier."""
-        self._write_shard(shard, "0")
+        self._write_shard(shard, [0] * len(self._seqs[shard]))
 
     def merge(self, step: int, expired_to: int) -> None:
         """Do one step's share of merging. The keys with seqs up to `expired_to` have expired."""
