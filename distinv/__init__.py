@@ -99,9 +99,11 @@ if TYPE_CHECKING:
     from distinv.model import Progress as Progress
     from distinv.model import Read as Read
     from distinv.model import Receipt as Receipt
+    from distinv.model import Remainder as Remainder
     from distinv.model import Reservation as Reservation
     from distinv.model import ReservationState as ReservationState
     from distinv.model import Shortage as Shortage
+    from distinv.model import UndoReport as UndoReport
     from distinv.partitions.client import PartitionedClient as PartitionedClient
     from distinv.partitions.finishing import FinishReport as FinishReport
     from distinv.plugins.hookspecs import hookimpl as hookimpl

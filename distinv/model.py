@@ -437,7 +437,9 @@ class ImportReport:
     """
 
     import_id: str
-    """Id of the import. Importing the same file with the same id again has no effect."""
+    """Id of the import. Importing the same file with the same id again has no effect, unless
+    the import has been undone with `undo_import`.
+    """
     lines: int
     """Number of non-empty lines, excluding the header."""
     applied: int
@@ -464,6 +466,37 @@ class ImportReport:
     level_change_count: int = 0
     """Number of levels that change, based on the stock when the import started."""
     largest_changes: tuple[LevelChange, ...] = ()
+
+
+@frozen
+class Remainder:
+    """A part of an import that could not be undone."""
+
+    sku: str
+    location: str
+    """Location of the level, or "" if a change to the item itself remains."""
+    quantity: int
+    """The change that could not be made. It is negative for units that were to be removed."""
+    reason: str
+    """Human-readable cause."""
+
+
+@frozen
+class UndoReport:
+    """The result of undoing an import. The undo is complete if `remaining` is empty."""
+
+    import_id: str
+    changes: tuple[Line, ...]
+    """The signed change that this call made to each level."""
+    reverted_items: tuple[str, ...]
+    """SKUs of the items to which this call gave back their earlier values."""
+    remaining: tuple[Remainder, ...]
+    kept_items: tuple[str, ...]
+    """SKUs that an "items" import created. An undo never deletes items or locations."""
+    seq: int
+    """Seq of the last command that undid a part of the import, or 0 if there is none."""
+    dry_run: bool = False
+    notes: tuple[str, ...] = ()
 
 
 @frozen

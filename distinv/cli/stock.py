@@ -137,7 +137,7 @@ def _add_queries(commands: Commands) -> None:
     ledger.add_argument("--location", help="filter by location")
     ledger.add_argument("--reference", help="filter by order, invoice or other document")
     ledger.add_argument(
-        "--since", type=_since, help="start at this seq, or at a time such as 2026-01-31T08:00"
+        "--since", type=seq_or_time, help="start at this seq, or at a time such as 2026-01-31T08:00"
     )
     ledger.add_argument("--newest-first", action="store_true", help="list the newest first")
     add_limit(ledger)
@@ -191,7 +191,7 @@ def _add_moves(commands: Commands) -> None:
     add_metadata(reverse)
 
 
-def _since(text: str) -> int | datetime:
+def seq_or_time(text: str) -> int | datetime:
     """Parse a seq or an ISO 8601 time. A time without a zone is local time."""
     try:
         return int(text) if text.isdigit() else datetime.fromisoformat(text).astimezone()
