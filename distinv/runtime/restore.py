@@ -8,10 +8,11 @@ import stat
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
+from datetime import datetime
 from pathlib import Path
 from typing import TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv._util.entropy import random_id
 from distinv._util.progress import report
@@ -27,6 +28,7 @@ from distinv.inventory.database.snapshot import write_snapshot
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.digest import stock_digest
 from distinv.runtime.archive import is_unfinished
+from distinv.runtime.rewind import Dropped, check_until, rewind
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, Record, StorageContext
 from distinv.storage.failures import DISK_FULL
@@ -53,6 +55,8 @@ class BackupInfo:
     path: Path
     warning: str = ""
     """Reason why a backup may lack acknowledged commands."""
+    dropped: Dropped | None = None
+    """The history that a restore with `until` has left out."""
 
 
 def resolved(data_dir: Path) -> Path:
@@ -141,6 +145,7 @@ def create_data_dir(
     cluster_name: str | None = None,
     *,
     keep_numbers: bool = False,
+    until: int | datetime | None = None,
 ) -> BackupInfo:
     """Create a data directory that contains a copy of `store` and a matching journal.
 
@@ -150,12 +155,12 @@ def create_data_dir(
     voters = VoterSet(name, ClusterId(random_id()), (Voter(node, server_name),))
     data_dir.mkdir(parents=True)
     target = data_dir / STORE_FILE
-    position, time_us = copy_for_cluster(store, target, voters, keep_numbers=keep_numbers)
+    info = copy_for_cluster(store, target, voters, keep_numbers=keep_numbers, until=until)
     with closing(journal_storage(StorageContext(data_dir))) as storage:
         storage.recover()
-        storage.commit(first_records(node, voters, position, time_us))
+        storage.commit(first_records(node, voters, info.position, info.time_us))
     sync_directory(data_dir)
-    return summarize(target)
+    return info
 
 
 def first_records(node: NodeId, voters: VoterSet, position: Position, time_us: int) -> list[Record]:
@@ -182,19 +187,34 @@ def name_for(store: Path, cluster_name: str | None) -> str:
 
 
 def copy_for_cluster(
-    store: Path, target: Path, voters: VoterSet, *, keep_numbers: bool = False
-) -> tuple[Position, int]:
-    """Copy and check a store, assign it to a new cluster, and return its position and time."""
+    store: Path,
+    target: Path,
+    voters: VoterSet,
+    *,
+    keep_numbers: bool = False,
+    until: int | datetime | None = None,
+) -> BackupInfo:
+    """Copy and check a store, and assign it to a new cluster. See `backup.restore`."""
+    if until is not None:
+        if keep_numbers:
+            raise ConfigError(
+                "--until cannot be combined with --keep-numbers, because the seqs and ids of the "
+                "dropped commands would be issued again"
+            )
+        check_until(read_with(store, read_state), until)
     _copy_store(store, target)
     problem = read_with(target, first_problem)
     if problem is not None:
         raise StorageError(f"{store} is damaged: {problem}")
+    dropped = None if until is None else rewind(target, until)
+    if dropped is not None and (problem := read_with(target, first_problem)) is not None:
+        raise StorageError(f"{store} cannot be restored to that point: {problem}")
     report("creating the cluster")
     with closing(StateMachine(str(target))) as machine:
-        if machine.voters is not None and not keep_numbers:
+        if dropped is not None or (machine.voters is not None and not keep_numbers):
             machine.skip_numbers(time.time_ns() // 1_000)
         machine.begin_cluster(voters)
-        return machine.position, machine.time_us
+    return evolve(summarize(target), dropped=dropped)
 
 
 def first_problem(database: sqlite3.Connection) -> str | None:

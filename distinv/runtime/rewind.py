@@ -1,0 +1,274 @@
+"""Rewind a copy of a store to the state just before a seq or a time, for `restore --until`.
+
+The later history is deleted, and the remaining history is replayed to get the stock, the catalog
+and the open reservations and stocktakes. Limits, revocations and dropped cluster keys are not in
+the history, so they keep their latest values.
+
+Memory use is that of `Replay`, and does not depend on the length of the history.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import Counter
+from contextlib import closing
+from datetime import datetime
+from pathlib import Path
+
+import msgspec
+from attrs import astuple, frozen
+from msgspec.structs import replace
+
+from distinv._util.progress import report
+from distinv.api.arguments import time_us_of
+from distinv.entry import EntryKind, make_entry
+from distinv.errors import ConfigError, StorageError
+from distinv.inventory.database.check import sum_of_rows
+from distinv.inventory.database.replay import Replay, tracked_records
+from distinv.inventory.database.schema import StoreState, open_second, read_state
+from distinv.inventory.protocol.history import Kind
+from distinv.inventory.protocol.outcomes import CountRow, LocationRow, ReservationRow
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.state.cells import LOW, OUT
+from distinv.inventory.state.keys import keys_forgotten_to
+from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
+from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
+from distinv.inventory.state.numbering import Skip, is_lost
+from distinv.model import MAIN, datetime_of
+from distinv.wire.shared_limits import with_shared_limits
+
+_encode = msgspec.msgpack.Encoder().encode
+_NUMBERED = {Kind.RESERVE.value: "reservations", Kind.OPEN_COUNT.value: "counts"}
+"""For each kind of effect that assigns an id, the table of those ids."""
+
+
+@frozen
+class Dropped:
+    """The part of a backup that a restore has left out."""
+
+    commands: int
+    """Number of accepted commands that were dropped."""
+    seq: int
+    """Seq of the backup's last command."""
+    time_us: int
+    """Log time at which the backup ends, in microseconds since 1970."""
+
+
+def check_until(state: StoreState, until: int | datetime) -> None:
+    """Raise ConfigError unless `until` lies within the history of a store."""
+    if isinstance(until, datetime):
+        if until.utcoffset() is None:
+            raise ConfigError("the time to restore until must have a time zone")
+        is_later = time_us_of(until) > state.time_us
+    elif type(until) is not int or until < 1:
+        raise ConfigError(f"until must be a seq from 1 on, or a time, not {until!r:.60}")
+    elif is_lost(state.skips, until):
+        raise ConfigError(
+            f"seq {until} is not in this backup, because an earlier restore skipped it; use a "
+            "backup from before that restore"
+        )
+    else:
+        is_later = until > state.seq
+    if is_later:
+        raise ConfigError(
+            f"the backup ends at seq {state.seq} ({_name(datetime_of(state.time_us))}), before "
+            f"{_name(until)}; use a later backup, or restore all of this one without --until"
+        )
+
+
+def _name(point: int | datetime) -> str:
+    if isinstance(point, datetime):
+        return point.astimezone().isoformat(" ", "seconds")
+    return f"seq {point}"
+
+
+def rewind(store: Path, until: int | datetime) -> Dropped:
+    """Remove the command with seq `until`, or everything from that time on, and all later history.
+
+    `store` must be a consistent scratch copy, because a failure leaves it unusable. The caller must
+    then call `StateMachine.skip_numbers`. Raises ConfigError if no command would remain, or
+    StorageError.
+    """
+    try:
+        with closing(open_second(str(store))) as database:
+            database.execute("PRAGMA journal_mode = OFF")
+            database.execute("BEGIN")
+            dropped = _rewind(database, until)
+            database.execute("COMMIT")
+    except sqlite3.Error as error:
+        raise StorageError(f"the copy of the backup cannot be written: {error}") from error
+    return dropped
+
+
+def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
+    old = read_state(database)
+    seq, number, time_us = _last_kept(database, until)
+    # This skip tells `skip_numbers` which numbers were used, after their rows are gone.
+    used = Skip(
+        seq,
+        max([old.seq, *[each.seq for each in old.skips]]),
+        max([_last_id(database, "reservations"), *[each.reservation for each in old.skips]]),
+        max([_last_id(database, "counts"), *[each.count for each in old.skips]]),
+    )
+    # A client that has seen the backup's last entry must not find that entry in the new cluster.
+    position = make_entry(old.position, old.ballot, time_us, EntryKind.COMMANDS, _encode(used))
+    state = replace(
+        old,
+        index=position.index,
+        hash=position.hash,
+        time_us=time_us,
+        seq=seq,
+        keys_recorded_from=min(old.keys_recorded_from, seq + 1),
+        keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
+        skips=(*[each for each in old.skips if each.after_seq < seq], used),
+        indexed_after=old.indexed_after and min(old.indexed_after, seq),
+    )
+    commands = _drop_after(database, state, number)
+    _write_replay(database, state)
+    _restore_reused_keys(database, state)
+    _rebuild_indexes(database, state)
+    (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
+    state = replace(state, keys=keys, digest_sum=sum_of_rows(database).to_bytes(16, "big"))
+    database.execute("REPLACE INTO state VALUES (1, ?)", (_encode(state),))
+    return Dropped(commands, old.seq, old.time_us)
+
+
+def _last_id(database: sqlite3.Connection, table: str) -> int:
+    return int(database.execute(f"SELECT coalesce(max(id), 0) FROM {table}").fetchone()[0])
+
+
+def _last_kept(database: sqlite3.Connection, until: int | datetime) -> tuple[int, int, int]:
+    """Return the seq, expiry number and time of the last history row before `until`."""
+    report("finding the last command to keep")
+    seq, time_us = (
+        (LAST_SEQ, time_us_of(until)) if isinstance(until, datetime) else (until, LAST_SEQ)
+    )
+    rows = LedgerReader(database).rows(last=seq - 1, newest_first=True)
+    command = next(((row[0], 0, row[1]) for row in rows if row[1] < time_us), None)
+    if command is None:
+        raise ConfigError(
+            f"the backup has no command before {_name(until)}, so nothing would be restored; "
+            "choose a later seq or time"
+        )
+    expiry = database.execute(
+        "SELECT seq, number, time_us FROM expiries WHERE seq >= ? AND seq < ? AND time_us < ?"
+        " ORDER BY seq DESC, number DESC LIMIT 1",
+        (command[0], seq, time_us),
+    ).fetchone()
+    return expiry or command
+
+
+def _drop_after(database: sqlite3.Connection, state: StoreState, number: int) -> int:
+    """Delete the history after `(state.seq, number)` and the rows that it created.
+
+    Return the number of deleted commands.
+    """
+    seq, commands = state.seq, 0
+    first_ids: dict[str, int] = {}
+    for record in tracked_records("reading the later commands", database, seq + 1):
+        commands += 1
+        for effect in record.effects:
+            if effect.kind in _NUMBERED and isinstance(effect.subject, ReservationRow | CountRow):
+                first_ids.setdefault(_NUMBERED[effect.kind], effect.subject.id)
+    report("dropping the later commands")
+    for table, first in first_ids.items():
+        database.execute(f"DELETE FROM {table} WHERE id >= ?", (first,))
+    if state.indexed_after is not None:
+        # One block may span the cut. The rows that remain of it become the tail.
+        select = "SELECT coalesce(max(seq), 0) FROM ledger_blocks WHERE seq <= ?"
+        (whole,) = database.execute(select, (seq,)).fetchone()
+        if database.execute("SELECT 1 FROM ledger_blocks WHERE seq > ?", (seq,)).fetchone():
+            rows = list(LedgerReader(database).rows(whole + 1, seq))
+            database.executemany("INSERT INTO ledger VALUES (?, ?, ?, ?)", rows)
+        database.execute("DELETE FROM ledger_blocks WHERE seq > ?", (seq,))
+    for table in ("ledger", "ledger_references", "keys"):
+        database.execute(f"DELETE FROM {table} WHERE seq > ?", (seq,))
+    database.execute("DELETE FROM expiries WHERE (seq, number) > (?, ?)", (seq, number))
+    database.execute("DELETE FROM reversals WHERE by_seq > ?", (seq,))
+    database.execute("DELETE FROM sessions")  # Their results may refer to dropped commands.
+    return commands
+
+
+def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
+    """Replace every row that can still change with the result of replaying the history."""
+    replay = Replay()
+    for _ in replay.read(database, state.seq):
+        pass  # Finished reservations and stocktakes are already stored in their last state.
+    locations = {MAIN: LocationRow(MAIN, True, 0)} | replay.locations
+    stocked: Counter[str] = Counter()
+    available: Counter[str] = Counter()
+    for (sku, name), level in replay.levels.items():
+        stocked[name] += level.on_hand > 0
+        if name in locations and locations[name].sellable:
+            available[sku] += level.on_hand - level.reserved - level.committed
+    for table in ("items", "locations", "levels", "thresholds"):
+        database.execute(f"DELETE FROM {table}")
+    write = database.executemany
+    write(
+        "INSERT INTO items VALUES (?, ?, ?, ?, ?, ?, ?)",
+        (
+            (sku, at.name, at.unit, at.scale, _encode(at.attributes), at.discontinued, at.version)
+            for sku, at in replay.items.items()
+        ),
+    )
+    write(
+        "INSERT INTO locations VALUES (?, ?, ?, ?)",
+        ((name, row.sellable, row.version, stocked[name]) for name, row in locations.items()),
+    )
+    write(
+        "INSERT INTO levels VALUES (?, ?, ?, ?, ?, ?, ?)",
+        ((*key, *astuple(level)) for key, level in replay.levels.items()),
+    )
+    write(
+        "INSERT INTO thresholds VALUES (?, ?, ?)",
+        (
+            (sku, point, LOW * (available[sku] <= point) + OUT * (available[sku] <= 0))
+            for sku, point in replay.thresholds.items()
+        ),
+    )
+    counts = [(row.id, row.state, _encode(row)) for row in replay.counts.values()]
+    write("REPLACE INTO counts VALUES (?, ?, ?)", counts)
+    for row in replay.reservations.values():
+        body = _encode(_with_clock(database, row) if state.time_us else row)
+        database.execute("REPLACE INTO reservations VALUES (?, ?, ?)", (row.id, row.state, body))
+
+
+def _with_clock(database: sqlite3.Connection, row: ReservationRow) -> ReservationRow:
+    """Repeat `ReservationTable.start_clock`, which the history does not record."""
+    if row.created_us:
+        return row
+    (body,) = database.execute("SELECT body FROM reservations WHERE id = ?", (row.id,)).fetchone()
+    start_us = msgspec.msgpack.decode(body, type=ReservationRow).created_us
+    deadline_us = row.deadline_us and row.deadline_us + start_us
+    return replace(row, created_us=start_us, deadline_us=deadline_us)
+
+
+def _restore_reused_keys(database: sqlite3.Connection, state: StoreState) -> None:
+    """Put back the rows of expired keys that a dropped command used again, and so replaced."""
+    last = state.seq if state.indexed_after is None else state.indexed_after
+    first = (state.keys_forgotten_to or 0) + 1
+    report("restoring the keys")
+    database.executemany(
+        "INSERT OR IGNORE INTO keys VALUES (?, ?, ?, ?)",
+        (
+            (use.key, record.seq, record.time_us, use.hash)
+            for record in LedgerReader(database).records(first, last, newest_first=True)
+            if (use := key_use(record)) is not None
+        ),
+    )
+
+
+def _rebuild_indexes(database: sqlite3.Connection, state: StoreState) -> None:
+    if state.indexed_after is None:
+        return
+    for table in ("key_index", "reference_index", "index_steps"):
+        database.execute(f"DELETE FROM {table}")
+    kept_us = with_shared_limits(LIMITS, state.limits).keys_kept_us
+    expired_us = max(state.keys_expired_us, state.time_us - kept_us)
+    index = LedgerIndex(database, state.seq)  # No command follows this seq, so it starts empty.
+    for record in tracked_records("rebuilding the indexes", database, state.indexed_after + 1):
+        if (use := key_use(record)) is not None and record.time_us > expired_us:
+            index.keys.add(use.key, record.seq)
+        for reference in references_of(record):
+            index.references.add(reference, record.seq)
+        index.on_rows_written(1, record.seq, LIMITS.index_step_rows, expired_us)
