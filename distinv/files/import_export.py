@@ -25,6 +25,7 @@ from distinv.errors import (
 )
 from distinv.files.detection import check_options, open_table
 from distinv.files.exporting import ConsistentExport
+from distinv.files.import_history import undo_reference, undone_key
 from distinv.files.import_rows import kind_of
 from distinv.files.importing import Batch, Import
 from distinv.files.table import ReadingOptions
@@ -90,6 +91,8 @@ async def import_file(
     table = await backend.run_blocking(
         partial(open_table, path, file_kind.wanted, purpose, options, [at.name for at in locations])
     )
+    if (kind != "set" or import_id is not None) and not backend.is_partitioned:
+        import_id = await _id_after_undos(backend, import_id or table.digest, kind)
     job = Import(
         table,
         file_kind,
@@ -113,6 +116,24 @@ async def import_file(
         if refused_to is not None:
             await backend.run_blocking(partial(job.write_rejected, Path(refused_to)))
         return await backend.run_blocking(partial(job.report, changes, dry_run=dry_run))
+
+
+async def _id_after_undos(backend: Backend, import_id: str, kind: str) -> str:
+    """Return the first of `ID`, `ID~2`, `ID~3` and so on that has not been undone.
+
+    The keys of an undone import still exist, so its batches would be replayed and not applied.
+    """
+    candidate, number = import_id, 1
+    while (
+        await _was_used(backend, undone_key(candidate))
+        if kind == "items"
+        else await backend.query(
+            query_builders.ledger(reference=undo_reference(candidate), limit=1)
+        )
+    ):
+        number += 1
+        candidate = f"{import_id}~{number}"
+    return candidate
 
 
 def _check_target(target: Path, source: Path) -> None:

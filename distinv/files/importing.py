@@ -4,7 +4,7 @@ The file is read once, and its rows are spooled until they have been validated.
 
 Rerunning an interrupted import never applies a batch twice, because batch `n` always contains the
 same rows and uses the idempotency key `import_id:n`. The exception is a `set` import without an id,
-which uses no keys.
+which needs no keys.
 
 If some rows of a batch are rejected, the remaining rows are sent under the batch's key. A rerun
 finds the key used and skips the whole batch, including the rejected rows.
@@ -281,7 +281,9 @@ class Import:
         """Build the command for a batch. The command is safe to retry."""
         note = Metadata(note=f"import {self.import_id}")
         operations = [operation for operation, _ in self.kind.ops(batch.rows, note)]
-        key = f"{self.key_of(batch.number)}{batch.part}" if self.has_keys else None
+        # An undo finds a batch by its key or by this note, which rows can replace with their own.
+        needs_key = self.has_keys or all(row.about.note for row in batch.rows)
+        key = f"{self.key_of(batch.number)}{batch.part}" if needs_key else None
         return calls.together(operations, key)
 
     def placeholder(self, number: int) -> Call[Accepted] | None:
