@@ -39,6 +39,7 @@ from distinv.model import (
     Progress,
     Receipt,
     Reservation,
+    UndoReport,
 )
 
 P = ParamSpec("P")
@@ -265,6 +266,29 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             refused_to=refused_to,
         )
 
+    async def undo_import(self, import_id: str, *, dry_run: bool = False) -> UndoReport:
+        """Take back as much of an import as possible, and report the rest.
+
+        Each level is adjusted by the opposite of the change that the import made, so later sales
+        stay booked. Updated items get their earlier values back, and created items and locations
+        are kept. It is safe to repeat an undo, including one that was interrupted. Afterwards, the
+        same file can be imported again. The call reads the whole history.
+
+        Args:
+            import_id: The `import_id` of the import's report.
+            dry_run: Report what would change, without changing anything.
+
+        Returns:
+            A report. Check its `remaining`, because units that are gone do not raise an exception.
+
+        Raises:
+            NotFound: The history has no import with this id.
+            InvalidRequest: The import was into a stocktake, or the inventory is partitioned.
+        """
+        from distinv.files import undo  # `files` is loaded on first use.
+
+        return await undo.undo_import(self._backend, import_id, dry_run=dry_run)
+
     async def export(
         self,
         path: str | os.PathLike[str],
@@ -362,4 +386,5 @@ class BlockingInventory(BlockingCommands, BlockingQueries):
     resolve = blocking(AsyncInventory.resolve)
     watch = _blocking_iterator(AsyncInventory.watch)
     import_file = blocking(AsyncInventory.import_file)
+    undo_import = blocking(AsyncInventory.undo_import)
     export = blocking(AsyncInventory.export)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import errno
 import os
 import sqlite3
+from datetime import datetime
 from pathlib import Path
 
 from attrs import evolve
@@ -154,7 +155,12 @@ def publish(made: Path, path: Path) -> None:
 
 
 def restore(
-    path: Path, data_dir: Path, *, cluster_name: str | None = None, keep_numbers: bool = False
+    path: Path,
+    data_dir: Path,
+    *,
+    cluster_name: str | None = None,
+    keep_numbers: bool = False,
+    until: int | datetime | None = None,
 ) -> BackupInfo:
     """Restore a backup into `data_dir`, as the first server of a new cluster.
 
@@ -166,9 +172,12 @@ def restore(
         cluster_name: Name of the new cluster. Required for the file of an `InventoryStore`.
         keep_numbers: Continue seqs and ids without a gap, which is safe only if nothing happened
             after the backup. By default, numbers that may have been issued since are skipped.
+        until: Restore the state just before this seq or timezone-aware time. The command with
+            this seq, or any command at this time, is dropped along with all later ones.
 
     Raises:
-        ConfigError: The backup does not exist, or `data_dir` is not empty.
+        ConfigError: The backup does not exist, `data_dir` is not empty, or `until` lies outside
+            the backup's history.
         StorageError: The backup is damaged.
     """
     with reporting_os_errors(data_dir):
@@ -184,7 +193,12 @@ def restore(
             give(missing[-1], like=missing[-1].parent)
         with scratch_dir(data_dir.parent) as folder:
             info = create_data_dir(
-                path, folder / "made", data_dir.name, cluster_name, keep_numbers=keep_numbers
+                path,
+                folder / "made",
+                data_dir.name,
+                cluster_name,
+                keep_numbers=keep_numbers,
+                until=until,
             )
             if data_dir.exists():
                 keep_owner(data_dir, folder / "made")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import aclosing, closing
+from datetime import datetime
 from pathlib import Path
 
 import anyio.to_thread
@@ -25,7 +26,6 @@ from distinv.runtime.restore import (
     copy_for_cluster,
     name_for,
     reporting_os_errors,
-    summarize,
 )
 from distinv.sharedlog import records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogFactory, SharedLog
@@ -37,11 +37,12 @@ async def restore_to_log(
     *,
     cluster_name: str | None = None,
     keep_numbers: bool = False,
+    until: int | datetime | None = None,
     plugins: Iterable[object] = (),
 ) -> BackupInfo:
     """Create the shared log `log` from a backup or from the file of an `InventoryStore`.
 
-    For `keep_numbers`, see `backup.restore`.
+    For `keep_numbers` and `until`, see `backup.restore`.
 
     Raises:
         ConfigError: The log already exists, or the backup does not.
@@ -61,7 +62,7 @@ async def restore_to_log(
             raise taken
         with scratch_dir() as folder:
             snapshot, info = await anyio.to_thread.run_sync(
-                _prepare, path, folder, header, keep_numbers
+                _prepare, path, folder, header, keep_numbers, until
             )
             with closing(snapshot):
                 if not await _begin(opened, header, snapshot):
@@ -79,12 +80,15 @@ async def recover_to_log(
 
 
 def _prepare(
-    path: Path, folder: Path, header: records.Header, keep_numbers: bool
+    path: Path,
+    folder: Path,
+    header: records.Header,
+    keep_numbers: bool,
+    until: int | datetime | None,
 ) -> tuple[Snapshot, BackupInfo]:
     with reporting_os_errors(folder):
         store = folder / "store"
-        copy_for_cluster(path, store, header.voters, keep_numbers=keep_numbers)
-        info = summarize(store)
+        info = copy_for_cluster(path, store, header.voters, keep_numbers=keep_numbers, until=until)
         return write_snapshot(str(store), folder / "snapshot", durable=False), info
 
 
