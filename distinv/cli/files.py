@@ -12,6 +12,7 @@ from distinv.cli.options import Commands, add_client, add_partitions, with_clien
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.progress import progress_bar
+from distinv.cli.undo import run_undo
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -27,12 +28,19 @@ def add_to(commands: Commands) -> None:
         description="Import the rows of a CSV, spreadsheet or JSON file. The whole file is "
         "validated first, and errors are reported with their line numbers.",
     )
-    reading.add_argument("file", metavar="FILE", help="file to import")
+    source = reading.add_mutually_exclusive_group(required=True)
+    source.add_argument("file", metavar="FILE", nargs="?", help="file to import")
+    source.add_argument(
+        "--undo",
+        metavar="ID",
+        help="take back the import with this id, and list what has been sold since and cannot be "
+        "(default: import FILE)",
+    )
     reading.add_argument(
         "--kind",
         choices=("items", "receive", "adjust", "set", "orders"),
-        required=True,
-        help="type of the rows: items, goods received, adjustments, on-hand quantities, or orders",
+        help="type of the rows: items, goods received, adjustments, on-hand quantities, or "
+        "orders; required with FILE",
     )
     add_reading(reading)
     reading.add_argument(
@@ -136,6 +144,10 @@ _CUT_SHORT_SET = (
 
 
 def _import(options: argparse.Namespace) -> int:
+    if options.undo is not None:
+        return run_undo(options)
+    if options.kind is None:
+        raise InvalidRequest("--kind is required: items, receive, adjust, set or orders")
     return run_import(options, kind=options.kind, create=options.create)
 
 
@@ -170,6 +182,8 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
     if options.json:
         print_json(report)
     else:
+        if arguments["kind"] != "count" and report.applied + report.replayed:
+            say(f"import id: {report.import_id}")
         _show(report, restarts=restarts)
     return REJECTED if report.errors else DONE
 

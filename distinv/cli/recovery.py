@@ -20,6 +20,7 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import say, show_lines
 from distinv.cli.progress import showing_progress
+from distinv.cli.stock import seq_or_time
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -86,6 +87,13 @@ def add_to(commands: Commands) -> None:
         help="continue numbering commands and ids where the backup ends, without a gap; safe "
         "only if no commands ran after the backup",
     )
+    restore.add_argument(
+        "--until",
+        metavar="SEQ|TIME",
+        type=seq_or_time,
+        help="restore the state just before this seq, or a time such as 2026-01-31T08:00; the "
+        "command with this seq is dropped, along with all later ones (default: drop nothing)",
+    )
     recover = _add(
         commands,
         "recover",
@@ -150,7 +158,11 @@ def _restore(options: argparse.Namespace) -> int:
 
     if (options.data is None) == (options.log is None):
         raise ConfigError("exactly one of --data DIR and --log URL is required")
-    how = {"cluster_name": options.cluster, "keep_numbers": options.keep_numbers}
+    how = {
+        "cluster_name": options.cluster,
+        "keep_numbers": options.keep_numbers,
+        "until": options.until,
+    }
     if options.log is None:
         return _run(options, lambda: restore(options.file, options.data, **how), "restored")
     create = partial(restore_to_log, options.file, options.log, **how)
@@ -202,9 +214,17 @@ def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
         "digest": found.digest,
         "path": str(found.path),
     }
-    return show_lines(
-        options,
-        value | ({"warning": found.warning} if found.warning else {}),
+    lines = [
         f"{done} cluster {found.cluster_name!r} up to seq {found.seq} "
-        f"({found_at.astimezone():%Y-%m-%d %H:%M:%S}), digest {found.digest}: {found.path}",
-    )
+        f"({found_at.astimezone():%Y-%m-%d %H:%M:%S}), digest {found.digest}: {found.path}"
+    ]
+    if found.warning:
+        value["warning"] = found.warning
+    if (dropped := found.dropped) is not None:
+        end = datetime_of(dropped.time_us)
+        value["dropped"] = {"commands": dropped.commands, "seq": dropped.seq, "time": end}
+        lines.append(
+            f"dropped {dropped.commands} later command{'s' * (dropped.commands != 1)}; the backup "
+            f"ends at seq {dropped.seq} ({end.astimezone():%Y-%m-%d %H:%M:%S})"
+        )
+    return show_lines(options, value, *lines)

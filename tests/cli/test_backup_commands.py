@@ -220,3 +220,19 @@ def test_backup_from_a_cluster_can_be_verified(
 @pytest.mark.parametrize("source", [(), ("--cluster", "shop", "--data", "node")])
 def test_backup_needs_exactly_one_source(distinv: CommandLine, source: tuple[str, ...]) -> None:
     assert "exactly one of --cluster" in error_message(distinv("backup", "file", *source))
+
+
+def test_restore_until_prints_what_is_kept_and_dropped(
+    node: Stopped, distinv: CommandLine, tmp_path: Path
+) -> None:
+    backup = str(tmp_path / "backup")
+    distinv("backup", backup, "--data", str(node.data_dir))
+    kept, dropped = distinv(
+        "restore", backup, "--data", str(tmp_path / "a"), "--until", "2"
+    ).out.splitlines()
+    assert kept.startswith(f"restored cluster '{node.cluster}' up to seq 1 (20")
+    assert dropped.startswith("dropped 1 later command; the backup ends at seq 2 (20")
+    ran = distinv("restore", backup, "--data", str(tmp_path / "b"), "--until", "2", "--json")
+    assert ran.json["dropped"]["commands"] == 1
+    ran = distinv("restore", backup, "--data", str(tmp_path / "c"), "--until", "2999-01-31T08:00")
+    assert "before 2999-01-31 08:00:00" in error_message(ran)

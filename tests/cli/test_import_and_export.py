@@ -31,10 +31,12 @@ def write(tmp_path: Path) -> Write:
 def test_importing_a_file_twice_applies_it_once(shop: CommandLine, write: Write) -> None:
     stocked(shop, "imp-1")
     file = write("came.csv", "sku,quantity", "imp-1,5")
-    assert shop("import", file, "--kind", "receive").out == "1 lines, 1 applied\n"
+    import_id, summary = shop("import", file, "--kind", "receive").out.splitlines()
+    assert summary == "1 lines, 1 applied"
     again = shop("import", file, "--kind", "receive")
     assert (again.status, again.out) == (
         0,
+        f"{import_id}\n"
         "1 lines, 0 applied, 1 already applied by an earlier run. To apply them again, use a "
         "different --import-id\n",
     )
@@ -168,3 +170,19 @@ def test_verify_rejects_a_directory_without_a_store(distinv: CommandLine, tmp_pa
     ran = distinv("verify", str(tmp_path))
     assert ran.status == 2
     assert "not a server's data directory" in ran.err
+
+
+def test_undo_takes_an_import_back_and_lists_the_rest(shop: CommandLine, write: Write) -> None:
+    stocked(shop, "imp-undo")
+    file = write("wrong.csv", "sku,on_hand", "imp-undo,100")
+    wrong = shop("import", file, "--kind", "set").out.splitlines()[0].split()[-1]
+    shop("ship", "imp-undo=15")
+    preview = shop("import", "--undo", wrong, "--dry-run", "--json")
+    assert (preview.status, preview.json["changes"][0]["quantity"]) == (1, -85)
+    ran = shop("import", "--undo", wrong)
+    assert ran.status == 1
+    assert ran.out.splitlines()[3].split()[:4] == ["imp-undo", "main", "-5", "sold"]
+    assert ran.out.endswith(f"import {wrong}: 1 levels and 0 items changed back, 1 left\n")
+    assert "no import with the id 'nope'" in shop("import", "--undo", "nope").err
+    assert shop("import", "--undo", wrong, "--kind", "set").status == 2
+    assert "--kind is required" in shop("import", file).err

@@ -314,7 +314,7 @@ class TestBuiltInLog:
         serving.client = lambda: InventoryClient("shop", **here)
         return serving
 
-    @pytest.mark.parametrize("way", ["restore", "recover"])
+    @pytest.mark.parametrize("way", ["restore", "recover", "until"])
     async def test_restored_cluster_does_not_reuse_seqs_or_ids(self, way, serving, tmp_path):
         async with serving(tmp_path / "old") as client:
             await client.put_item("MUG")
@@ -332,6 +332,9 @@ class TestBuiltInLog:
                 assert await reader.available("MUG") == 96
             if way == "restore":
                 restore(backup.path, lagging)
+            elif way == "until":
+                later = back_up(tmp_path / "old", tmp_path / "later")
+                restore(later.path, lagging, until=backup.seq + 1)
             else:
                 recover(lagging)
             async with serving(lagging) as client, LiveStock(client) as stock:

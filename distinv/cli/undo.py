@@ -1,0 +1,55 @@
+"""`distinv import --undo`."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING
+
+from distinv.cli.options import with_client
+from distinv.cli.output import print_json, print_table, say
+from distinv.cli.problems import DONE, REJECTED
+from distinv.cli.progress import showing_progress
+from distinv.errors import InvalidRequest
+
+if TYPE_CHECKING:
+    from distinv.model import UndoReport
+
+_SHOWN = 20
+
+
+def run_undo(options: argparse.Namespace) -> int:
+    """Undo the import named in the options, and print the report."""
+    for name in ("kind", "import_id", "skip_errors", "refused"):
+        if getattr(options, name):
+            raise InvalidRequest(f"--{name.replace('_', '-')} cannot be used with --undo; omit it")
+    if not options.dry_run:
+        options.cut_short = "Run the same command again; nothing will be taken back twice."
+    with showing_progress():
+        report: UndoReport = with_client(
+            options, lambda client: client.undo_import(options.undo, dry_run=options.dry_run)
+        )
+    if options.json:
+        print_json(report)
+    else:
+        _show(report)
+    return REJECTED if report.remaining else DONE
+
+
+def _show(report: UndoReport) -> None:
+    for note in report.notes:
+        say(f"note: {note}")
+    if report.dry_run and report.changes:
+        largest = sorted(report.changes, key=lambda line: -abs(line.quantity))[:_SHOWN]
+        rows = [(line.sku, line.location, line.quantity) for line in largest]
+        print_table(("sku", "location", "change"), rows, title="the largest changes:")
+    if report.remaining:
+        rest = [(each.sku, each.location, each.quantity, each.reason) for each in report.remaining]
+        print_table(("sku", "location", "change", "reason"), rest, title="cannot be taken back:")
+    kept = f" ({len(report.kept_items)} items)" if report.kept_items else ""
+    say(f"note: items and locations that the import created are not deleted{kept}")
+    would = "would be " if report.dry_run else ""
+    say(
+        f"import {report.import_id}: {len(report.changes)} levels and "
+        f"{len(report.reverted_items)} items {would}changed back, {len(report.remaining)} "
+        f"{would}left"
+    )

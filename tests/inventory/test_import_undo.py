@@ -1,0 +1,285 @@
+"""`undo_import` takes an import back once, keeps later sales, and reports what is gone."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import pytest
+from inventory_kit import DAY_US, Clock, intercept
+
+from distinv import InvalidRequest, InventoryStore, Line, NotFound, OutcomeUnknown, calls
+from distinv.api.backend import backend_of
+from distinv.files import importing, undo
+
+Load: TypeAlias = Callable[..., str]
+
+
+@pytest.fixture
+def now() -> Clock:
+    return Clock()
+
+
+@pytest.fixture
+def shop(now: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[InventoryStore]:
+    """A store with ten each of A, B and C, which imports and undoes two rows per command."""
+    monkeypatch.setattr(importing, "BATCH_ROWS", 2)
+    monkeypatch.setattr(undo, "BATCH_ROWS", 2)
+    with InventoryStore(clock=now) as store:
+        store.execute([calls.put_item(sku, name=sku.lower()) for sku in "ABC"])
+        store.receive(dict.fromkeys("ABC", 10))
+        yield store
+        assert store.machine.problems() == []
+
+
+@pytest.fixture
+def load(shop: InventoryStore, tmp_path: Path) -> Load:
+    def load(kind: str, rows: str, **options: Any) -> str:
+        (tmp_path / "file.csv").write_text(rows.replace(" ", "\n"))
+        report = shop.import_file(tmp_path / "file.csv", kind=kind, **options)
+        assert report.errors == ()
+        return report.import_id
+
+    return load
+
+
+def stock(shop: InventoryStore) -> list[int]:
+    return [shop.level(sku).on_hand for sku in "ABC"]
+
+
+def left(report: Any) -> list[tuple[str, int, str]]:
+    return [(each.sku, each.quantity, each.reason) for each in report.remaining]
+
+
+def before_send(shop: InventoryStore, *steps: Callable[[], object]) -> None:
+    """Run one step before each of the next commands, but not before a step's own commands."""
+    todo, running = list(steps), []
+
+    def send(original: Any, *arguments: Any) -> Any:
+        if todo and not running:
+            running.append(True)
+            try:
+                todo.pop(0)()
+            finally:
+                running.clear()
+        return original(*arguments)
+
+    intercept(shop, "send", send)
+
+
+def interrupt(*_: object) -> None:
+    raise KeyboardInterrupt
+
+
+DELIVERY = "sku,quantity A,5 B,5 C,5"
+
+
+@pytest.mark.parametrize("import_id", [None, "monday:1"])
+@pytest.mark.parametrize(
+    ("kind", "rows"),
+    [
+        ("receive", DELIVERY),
+        ("receive", "sku,quantity,note A,5,x B,5,y C,5,z"),
+        ("adjust", "sku,quantity A,-3 B,4 A,1 C,2"),
+        ("set", "sku,on_hand A,100 B,2 C,10"),
+        ("set", "sku,on_hand,note A,100,x B,2,y C,4000000000000000,z"),
+        ("orders", "reference,sku,quantity 1,A,2 1,B,1 2,A,3"),
+    ],
+)
+def test_undo_keeps_later_sales_and_lets_the_file_apply_again(
+    shop: InventoryStore, load: Load, now: Clock, kind: str, rows: str, import_id: str | None
+) -> None:
+    for _ in range(3):
+        wrong = load(kind, rows, import_id=import_id)
+        imported = stock(shop)
+        assert imported != [10, 10, 10]
+        shop.ship({"A": 1})
+        seq, preview = shop.seq, shop.undo_import(wrong, dry_run=True)
+        assert shop.seq == seq
+        report = shop.undo_import(wrong)
+        assert (report.changes, report.remaining) == (preview.changes, ())
+        assert stock(shop) == [9, 10, 10]
+        shop.receive({"A": 1})
+        assert shop.undo_import(wrong).changes == ()
+    now.now_us += 6 * DAY_US
+    load(kind, rows, import_id=import_id)
+    now.now_us += 2 * DAY_US  # The keys of the undo have expired, but not those of this import.
+    load(kind, rows, import_id=import_id)
+    assert shop.undo_import(wrong).changes == ()
+    assert stock(shop) == imported
+
+
+def test_sold_and_reserved_units_are_reported(shop: InventoryStore, load: Load, now: Clock) -> None:
+    wrong = load("receive", DELIVERY)
+    shop.ship({"A": 13})
+    cart = shop.commit(shop.reserve({"B": 12}).id)
+    report = shop.undo_import(wrong)
+    assert stock(shop) == [0, 12, 10]
+    assert left(report) == [("A", -3, "sold or moved since"), ("B", -2, "reserved")]
+    now.now_us += 30 * DAY_US
+    shop.release(cart.id)
+    report = shop.undo_import(wrong)
+    assert (report.changes, len(report.remaining)) == ((Line("B", -2, "main"),), 1)
+
+
+def test_undo_that_takes_nothing_back_still_lets_the_file_apply_again(
+    shop: InventoryStore, load: Load
+) -> None:
+    wrong = load("receive", DELIVERY)
+    shop.ship(dict.fromkeys("ABC", 15))
+    assert shop.undo_import(wrong).changes == ()
+    assert load("receive", DELIVERY) == f"{wrong}~2"
+    assert stock(shop) == [5, 5, 5]
+
+
+def test_undo_outruns_a_till_that_keeps_selling(shop: InventoryStore, load: Load) -> None:
+    wrong = load("set", "sku,on_hand A,1000")
+    shop.ship({"A": 100})
+    sell = lambda: shop.available("A") and shop.ship({"A": 1})  # noqa: E731
+    before_send(shop, *[sell] * 900)
+    report = shop.undo_import(wrong)
+    assert stock(shop)[0] == 0
+    assert report.changes[0].quantity < -870
+    assert report.changes[0].quantity + report.remaining[0].quantity == -990
+
+
+def test_interrupted_undo_resumes_after_its_keys_have_expired(
+    shop: InventoryStore, load: Load, now: Clock
+) -> None:
+    wrong = load("receive", DELIVERY)
+    before_send(shop, lambda: None, interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        shop.undo_import(wrong)
+    assert stock(shop) == [10, 10, 15]
+    now.now_us += 8 * DAY_US
+    assert shop.undo_import(wrong).changes == (Line("C", -5, "main"),)
+
+
+@pytest.mark.parametrize("sold", [0, 12])
+def test_concurrent_undos_take_back_once(shop: InventoryStore, load: Load, sold: int) -> None:
+    wrong = load("receive", DELIVERY)
+    before_send(shop, lambda: (sold and shop.ship({"A": sold}), shop.undo_import(wrong)))
+    shop.undo_import(wrong)
+    assert stock(shop) == [0 if sold else 10, 10, 10]
+
+
+def test_lost_replies_take_back_once(shop: InventoryStore, load: Load) -> None:
+    def lose(original: Any, *arguments: Any) -> None:
+        original(*arguments)
+        raise OutcomeUnknown("lost")
+
+    wrong = load("receive", DELIVERY)
+    intercept(shop, "send", lose)
+    assert len(shop.undo_import(wrong).changes) == 3
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_partly_applied_import_is_undone(shop: InventoryStore, load: Load) -> None:
+    sent: list[object] = []
+
+    def begin(original: Any, *arguments: Any) -> Any:
+        sent.append(arguments)
+        return interrupt() if len(sent) == 2 else original(*arguments)
+
+    intercept(shop, "begin", begin)
+    with pytest.raises(KeyboardInterrupt):
+        load("receive", DELIVERY, import_id="monday")
+    assert len(shop.undo_import("monday").changes) == 2
+    load("receive", DELIVERY, import_id="monday")
+    assert stock(shop) == [15, 15, 15]
+
+
+def test_reversed_batch_is_not_taken_back_again(shop: InventoryStore, load: Load) -> None:
+    wrong = load("receive", DELIVERY)
+    shop.reverse(shop.seq)
+    shop.undo_import(wrong)
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_only_the_latest_import_of_an_id_is_undone(
+    shop: InventoryStore, load: Load, now: Clock
+) -> None:
+    load("receive", DELIVERY)
+    now.now_us += 7 * DAY_US
+    wrong = load("receive", DELIVERY)
+    for _ in range(2):
+        assert "only its latest" in shop.undo_import(wrong).notes[-1]
+        assert stock(shop) == [15, 15, 15]
+
+
+def test_level_that_was_set_or_counted_since_is_left_alone(
+    shop: InventoryStore, load: Load
+) -> None:
+    wrong = load("receive", DELIVERY)
+    later = load("set", "sku,on_hand A,15")
+    count = shop.open_count().id
+    shop.record_count(count, {"B": 10})
+    fix = shop.set_on_hand("C", 10, force=True).seq
+    assert [each.reason.partition(" by ")[2] for each in shop.undo_import(wrong).remaining] == [
+        f"import {later}",
+        f"stocktake {count}",
+        f"seq {fix}",
+    ]
+    assert stock(shop) == [15, 15, 10]
+    shop.undo_import(later)
+    shop.discard_count(count)
+    shop.reverse(fix)
+    assert shop.undo_import(wrong).remaining == ()
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_deleted_items_and_changed_units_are_left_alone(shop: InventoryStore, load: Load) -> None:
+    wrong = load("adjust", "sku,quantity A,-10 B,-10 C,-10")
+    shop.execute(
+        [calls.delete_item("A"), calls.put_item("B", scale=3), calls.put_item("C", name="")]
+    )
+    report = shop.undo_import(wrong)
+    assert report.changes == (Line("C", 10, "main"),)
+    assert left(report) == [
+        ("A", 10, "the item has been deleted"),
+        ("B", 10, "the item's unit has changed"),
+    ]
+
+
+def test_items_get_their_earlier_values_back(shop: InventoryStore, load: Load) -> None:
+    shop.ship({"C": 10})
+    rows = "sku,name,unit A,x,each B,x,each C,x,kg NEW,x,each"
+    wrong = load("items", rows)
+    shop.put_item("B", name="mine")
+    shop.receive({"C": 1})
+    report = shop.undo_import(wrong)
+    assert (report.reverted_items, report.kept_items) == (("A",), ("NEW",))
+    assert [each.sku for each in report.remaining] == ["B", "C"]
+    assert [shop.get_item(sku).name for sku in "ABC"] == ["a", "mine", "x"]
+    load("items", rows)
+    shop.undo_import(wrong)
+    assert shop.get_item("A").name == "x"
+
+
+def test_items_can_be_imported_again_after_each_undo(
+    shop: InventoryStore, load: Load, now: Clock
+) -> None:
+    for days in (0, 0, 8, 0, 0):
+        now.now_us += days * DAY_US
+        wrong = load("items", "sku,name A,x")
+        assert shop.undo_import(wrong).reverted_items == ("A",)
+
+
+def test_unknown_id_is_an_error_that_names_recent_imports(shop: InventoryStore, load: Load) -> None:
+    known = load("receive", DELIVERY)
+    shop.ship({"A": 1}, idempotency_key="order:1")
+    shop.ship({"A": 1}, idempotency_key="order:2", note="gift")
+    with pytest.raises(NotFound, match=f"no import with the id 'order'.*: {known}$"):
+        shop.undo_import("order")
+    with pytest.raises(InvalidRequest, match="must be the id"):
+        shop.undo_import("")
+
+
+def test_stocktakes_and_partitions_are_rejected(shop: InventoryStore, load: Load) -> None:
+    wrong = load("count", "sku,on_hand A,1", count=shop.open_count())
+    with pytest.raises(InvalidRequest, match="discard the stocktake"):
+        shop.undo_import(wrong)
+    backend_of(shop).is_partitioned = True
+    with pytest.raises(InvalidRequest, match="partitioned"):
+        shop.undo_import(wrong)
