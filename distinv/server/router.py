@@ -54,10 +54,11 @@ class Router:
             self.control.on_message(client, message, now)
             return
         self.context.update_leadership_view()
-        if kind is messages.Request:
-            if message.pass_on and incoming.seal:
-                message = replace(message, key=incoming.seal.key_print)
-            client_handler.on_request(client, message, now)
+        if kind is messages.Request or kind is messages.Requests:
+            for request in (message,) if kind is messages.Request else message.requests:
+                if request.pass_on and incoming.seal:
+                    request = replace(request, key=incoming.seal.key_print)
+                client_handler.on_request(client, request, now)
         elif kind is messages.OpenSession:
             client_handler.on_open(client, message)
         elif kind is messages.EndSession:
@@ -182,6 +183,7 @@ class Router:
 _FROM_CLIENTS = (
     messages.OpenSession,
     messages.Request,
+    messages.Requests,
     messages.EndSession,
     messages.Query,
     messages.HistoryQuery,

@@ -466,6 +466,25 @@ class Reply(_Message, frozen=True, tag=53):
     """
 
 
+BUNDLES_SINCE = 3
+"""Protocol version that introduced `Requests` and `Replies`."""
+BUNDLE_BYTES = 8 << 10
+"""Maximum size of a bundle. It is small, because the receiver cannot start on a partial one."""
+_BUNDLED = Meta(max_length=BUNDLE_BYTES // 4)  # No message is shorter than four bytes.
+
+
+class Requests(_Message, frozen=True, tag=74):
+    """A bundle of consecutive requests, which means the same as sending them one by one."""
+
+    requests: Annotated[tuple[Request, ...], _BUNDLED]
+
+
+class Replies(_Message, frozen=True, tag=75):
+    """A bundle of consecutive replies, which means the same as sending them one by one."""
+
+    replies: Annotated[tuple[Reply, ...], _BUNDLED]
+
+
 class RequestNotAppended(_Message, frozen=True, tag=54):
     """Tells a client that one attempt to submit a command has definitely not entered the log.
 
@@ -817,6 +836,8 @@ Message: TypeAlias = (
     | SessionOpened
     | Request
     | Reply
+    | Requests
+    | Replies
     | RequestNotAppended
     | Query
     | Answer
@@ -852,6 +873,8 @@ ORDERED: frozenset[type] = frozenset(
         SessionOpened,
         Request,
         Reply,
+        Requests,
+        Replies,
         RequestNotAppended,
         Query,
         Answer,

@@ -33,6 +33,7 @@ from distinv.wire.messages import (
     Reply,
     Request,
     RequestNotAppended,
+    Requests,
     ServerInfo,
     Servers,
     SessionEnded,
@@ -167,10 +168,11 @@ class FakeServer(EndpointHost):
                 answer = self.gone if gone else self._beacon()
                 self.endpoint.send_to(incoming.address, encode(answer), self.world.now)
         elif incoming.fresh:
-            self.received.append(message)
             self.clients[incoming.peer] = None
-            if self.intercept is None or not self.intercept(self, incoming.peer, message):
-                self.handle(incoming.peer, message)
+            for each in message.requests if isinstance(message, Requests) else (message,):
+                self.received.append(each)
+                if self.intercept is None or not self.intercept(self, incoming.peer, each):
+                    self.handle(incoming.peer, each)
 
     def on_event(self, event: EndpointEvent) -> None:
         if isinstance(event, LinkReset) and event.reason != "refused":

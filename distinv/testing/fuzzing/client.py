@@ -23,6 +23,7 @@ from distinv.wire.messages import (
     Beacon,
     Pong,
     QueryFailed,
+    Replies,
     Reply,
     RequestNotAppended,
     Servers,
@@ -32,6 +33,7 @@ from distinv.wire.messages import (
 
 _TO_CLIENTS = (
     Reply,
+    Replies,
     Answer,
     RequestNotAppended,
     QueryFailed,

@@ -53,6 +53,7 @@ from distinv.wire.messages import (
     QueryFailed,
     Removed,
     Request,
+    Requests,
     SnapshotNeeded,
     SnapshotPart,
     SnapshotPull,
@@ -236,7 +237,7 @@ _MESSAGE, _SEVERAL, _MULTICAST, _STREAM, _CHUNKS, _STALE = range(6)
 byte selects the sender.
 """
 
-_CLIENT_MESSAGES = (OpenSession, Request, Query, StatusRequest, EndSession, Ping)
+_CLIENT_MESSAGES = (OpenSession, Request, Requests, Query, StatusRequest, EndSession, Ping)
 _SNAPSHOT_MESSAGES = (SnapshotNeeded, SnapshotPull, SnapshotPart)
 _MEMBERSHIP_MESSAGES = (AdminRequest, Removed, Join, HeartbeatAck, QueryFailed)
 _THEMES: tuple[tuple[type, ...], ...] = (
