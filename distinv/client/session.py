@@ -33,6 +33,7 @@ from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram, DistinvError, HistoryMismatch, Overloaded
 from distinv.transport.api import Address
+from distinv.wire.bundles import encode_bundled
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Endpoint, Incoming, LinkReset, Notice, PeerSeen
 from distinv.wire.mark import BEGINNING
@@ -45,8 +46,10 @@ from distinv.wire.messages import (
     KeyAnswer,
     Pong,
     QueryFailed,
+    Replies,
     Reply,
     RequestNotAppended,
+    Requests,
     Servers,
     SessionEnded,
     SessionOpened,
@@ -87,6 +90,7 @@ class ClientSession:
         """
         self._endpoint = endpoint
         self._timing = timing
+        self._limits = limits
         self._calls_max = limits.pending_commands + limits.pending_reads
         self._calls = OpenCalls()
         self._history = HistoryCheck(endpoint, timing)
@@ -139,6 +143,7 @@ class ClientSession:
         """
         self._handlers: dict[type, Callable[[Server, Any, int], None]] = {
             Reply: self._on_reply,
+            Replies: self._on_replies,
             Answer: self._on_answer,
             RequestNotAppended: self._on_not_appended,
             QueryFailed: self._on_query_failed,
@@ -486,13 +491,14 @@ class ClientSession:
             if opening is not None:
                 self._endpoint.send(server_id, encode(opening), now)
             return opening is not None
-        sent = False
-        send = self._endpoint.send
-        for request in self._stream.requests(now, pass_on=cut_off):
-            sent = True
-            if not send(server_id, encode(request), now):
+        requests = tuple(self._stream.requests(now, pass_on=cut_off))
+        if not requests:
+            return False
+        protocol = self._endpoint.protocol_of(server_id)
+        for body in encode_bundled(Requests, requests, protocol, self._limits):
+            if not self._endpoint.send(server_id, body, now):
                 break
-        return sent
+        return True
 
     def _pump_queries(self, server_id: NodeId, now: int, *, local_only: bool = False) -> bool:
         sent = False
@@ -571,6 +577,10 @@ class ClientSession:
         self._stream.reply(message, now)
         if self._router.leaderless:
             self._router.on_serving(now)
+
+    def _on_replies(self, server: Server, message: Replies, now: int) -> None:
+        for reply in message.replies:
+            self._on_reply(server, reply, now)
 
     def _on_answer(self, server: Server, message: Answer, now: int) -> None:
         self._history.saw(server.node, message.mark, checked=False)
