@@ -13,6 +13,7 @@ messages, `effects.py` executes the node's decisions, and `applier.py` applies c
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import groupby
 from random import Random
 from typing import Any, cast
 
@@ -50,6 +51,7 @@ from distinv.server.watchers import Watchers
 from distinv.storage.api import Recovered
 from distinv.transport.api import Address
 from distinv.wire import messages
+from distinv.wire.bundles import encode_bundled
 from distinv.wire.codec import decode_untrusted
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.keyring import Keyring
@@ -355,8 +357,7 @@ class Engine:
         if self._announcer.server_list.is_changed:
             self._announcer.server_list.push(now)
         if client_handler.outbox:
-            for client, message in self._announcer.histories.marked(client_handler.take_messages()):
-                send(client, self._older_clients.convert(client, message, self.machine), now)
+            self._respond(self._announcer.histories.marked(client_handler.take_messages()), now)
         if self._admin.outbox:
             for client, message in self._admin.take_messages():
                 send(client, message, now)
@@ -374,6 +375,19 @@ class Engine:
         turn = Turn(write, endpoint.flush(now), probes[:], lines[:], jobs, received)
         del probes[:], lines[:]
         return turn
+
+    def _respond(self, responses: list[tuple[NodeId, Any]], now: int) -> None:
+        """Send the client handler's messages, with consecutive replies to a client as bundles."""
+        context, endpoint, convert = self._context, self.endpoint, self._older_clients.convert
+        for (client, kind), run in groupby(responses, lambda each: (each[0], type(each[1]))):
+            protocol = endpoint.protocol_of(client)
+            if kind is messages.Reply and protocol >= messages.BUNDLES_SINCE:
+                replies = tuple([reply for _, reply in run])
+                for body in encode_bundled(messages.Replies, replies, protocol, context.limits):
+                    endpoint.send(client, body, now)
+            else:
+                for _, message in run:
+                    context.send(client, convert(client, message, self.machine), now)
 
     def _start_job(self, kind: bytes) -> Callable[[], Any]:
         return self.machine.slow_query_reader(kind) if kind else self.machine.digest_reader()

@@ -42,12 +42,13 @@ class ShopServer(Server):
         entry = self.durable[self.applied]
         batch = decode_batch(entry.payload) if entry.kind == EntryKind.COMMANDS else ()
         commands = [each for each in batch if isinstance(each, SessionCommand)]
-        lasts = [self.machine.last_number(each.session) for each in commands]
+        lasts = {each.session: self.machine.last_number(each.session) for each in commands}
         super().apply_next()
         self.network.on_step(self)
-        for command, last in zip(commands, lasts):
+        for command in commands:
             effect = "is a duplicate: no effect, the first result is kept"
-            if last == command.number - 1:
+            if lasts[command.session] == command.number - 1:
+                lasts[command.session] = command.number
                 effect = "takes effect"
                 self.effects[command.session, command.number] += 1
             self.network.record.say(f"{letter(self.id)}       number {command.number} {effect}")

@@ -31,6 +31,8 @@ _SHOWN = {
     "SessionOpened",
     "Request",
     "Reply",
+    "Requests",
+    "Replies",
     "RequestNotAppended",
     "Answer",
     "QueryFailed",
@@ -108,13 +110,19 @@ class ShopScenario:
     def do_receive(self, sku: str, quantity: str) -> None:
         self._call(f"receive {sku} {quantity}", calls.receive({sku: int(quantity)}))
 
-    def do_ship(self, sku: str, quantity: str) -> None:
-        self._call(f"ship {sku} {quantity}", calls.ship({sku: int(quantity)}))
+    def do_ship(self, sku: str, *quantities: str) -> None:
+        """Submit one command for each quantity, all in the same turn."""
+        for quantity in quantities:
+            self._submit(f"ship {sku} {quantity}", calls.ship({sku: int(quantity)}))
+        self.shop.till.turn()
 
     def _call(self, text: str, call: Call[object]) -> None:
+        self._submit(text, call)
+        self.shop.till.turn()
+
+    def _submit(self, text: str, call: Call[object]) -> None:
         session, now = self.shop.till.session, self.shop.now
         self._calls[session.submit(call.encode(), now, now + TIMEOUT_MS * 1_000)] = text
-        self.shop.till.turn()
 
     def _on_till_turn(self) -> None:
         completions = self.shop.till.completions

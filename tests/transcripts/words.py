@@ -197,6 +197,8 @@ _DETAILS: dict[type, Callable[[Any], str]] = {
     m.ReadIndexReply: _read_index_reply,
     m.OpenSession: lambda value: f"of {value.name} (attempt {value.copy})",
     m.Reply: lambda value: f"{value.number}",
+    m.Requests: lambda value: ", ".join(str(each.number) for each in value.requests),
+    m.Replies: lambda value: ", ".join(str(each.number) for each in value.replies),
     m.RequestNotAppended: lambda value: (
         f"{value.number if value.session else 'open'} (attempt {value.copy}): {value.reason}"
     ),
