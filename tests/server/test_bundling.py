@@ -1,0 +1,33 @@
+"""Clients and servers bundle their requests and replies, unless the other side is too old."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+from virtual_cluster import VirtualCluster
+
+from distinv.api import calls
+from distinv.wire.codec import encode
+from distinv.wire.messages import Message, Replies, Requests
+
+
+@pytest.mark.parametrize(("client", "server"), [(2, 3), (3, 2), (3, 3)])
+def test_bundles_are_sent_only_if_both_sides_support_them(
+    client: int, server: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = VirtualCluster(3, late=3)
+    cluster.till.endpoint.speaks = 1, client
+    cluster.till.endpoint._context = evolve(cluster.till.endpoint._context, speaks=(1, client))
+    for each in cluster.servers:
+        each.start(endpoint=cluster.endpoint(each.id, speaks=(1, server)))
+    cluster.put_mugs()
+    sent: set[type] = set()
+
+    def record(message: Message) -> bytes:
+        sent.add(type(message))
+        return encode(message)
+
+    monkeypatch.setattr("distinv.wire.bundles.encode", record)
+    for call in [cluster.till.submit(calls.ship({"mug": 1})) for _ in range(3)]:
+        assert cluster.ends(call).error is None
+    assert sent & {Requests, Replies} == ({Requests, Replies} if client == server else set())
