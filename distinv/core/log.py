@@ -90,6 +90,14 @@ class Log:
             self.voters_at(voters_index),
         )
 
+    def bytes_after(self, index: int) -> int:
+        """Return the payload size of the entries after `index`, which this log must hold.
+
+        If `index` is the base, the result may include compacted entries.
+        """
+        sizes, count = self._bytes, index - self.base.index
+        return (sizes[-1] if sizes else 0) - (sizes[count - 1] if count else 0)
+
     def should_compact(self, limits: Limits) -> bool:
         """Return whether compaction is worthwhile.
 

@@ -1,6 +1,6 @@
 """Apply committed entries to the store, and wake the components that wait for them.
 
-Applying entries in bulk is cheaper, so an idle follower applies them at most once per heartbeat.
+Applying entries in bulk is cheaper, so an idle follower applies them only once per heartbeat.
 Invariants:
 
 1. No response relies on the commit index. A linearizable read, a read with `min_seq`, a barrier and
@@ -10,6 +10,7 @@ Invariants:
    read, watcher or commit check.
 3. Deferral ends one heartbeat after the last apply, even if nothing arrives: while entries are
    waiting, `Engine.deadline` is no later than `defer_until`.
+4. Deferral ends earlier under heavy load, so that applying never pauses a follower for long.
 """
 
 from __future__ import annotations
@@ -24,6 +25,12 @@ from distinv.server.machine import Machine
 from distinv.server.maintenance import Maintenance
 from distinv.server.watchers import Watchers
 from distinv.storage.api import BaseRecord
+
+_DEFERRED_BYTES = 12 << 10
+"""Size of the waiting entries at which a follower stops deferring, about 150 orders.
+
+A follower that is applying entries acknowledges no new ones, so a larger bulk would stall commits.
+"""
 
 
 class Applier:
@@ -70,7 +77,7 @@ class Applier:
                 or client_handler.reads.behind
             )
             and not (self._watchers.waiting or self._control.commits.waiting)
-            and self.commit - self.machine.position.index < self._context.limits.store_flush_entries
+            and node.log.bytes_after(node.applied) < _DEFERRED_BYTES
         )
 
     def apply_next(self, now: int) -> None:

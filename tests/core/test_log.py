@@ -159,3 +159,11 @@ def test_log_with_a_newer_ballot_is_more_up_to_date_than_a_longer_log() -> None:
     assert not more_up_to_date(longer, newer)
     assert more_up_to_date(Position(4, high, b""), newer)
     assert not more_up_to_date(newer, newer)
+
+
+def test_bytes_after_counts_only_later_payloads() -> None:
+    entries = log_of((1, 2, 3), (1, 1), (1, 1))
+    sizes = [len(entry.payload) for entry in entries]
+    log = log_from(entries)
+    assert [log.bytes_after(index) for index in range(4)] == [sum(sizes[at:]) for at in range(4)]
+    assert log_from([]).bytes_after(0) == 0

@@ -98,18 +98,22 @@ def test_new_leader_serves_only_after_its_store_has_caught_up(cluster: VirtualCl
     assert follower.machine.seq == leader.machine.seq
 
 
-def test_follower_defers_applying_only_if_it_is_caught_up_and_has_a_leader(
-    cluster: VirtualCluster,
-) -> None:
-    behind, alone = followers(cluster)
+def test_follower_defers_applying_only_if_it_has_a_leader(cluster: VirtualCluster) -> None:
+    alone = followers(cluster)[0]
     assert not would_defer(cluster, cluster.leader)
-    assert would_defer(cluster, behind)
     assert would_defer(cluster, alone)
     cluster.isolate(alone)
     cluster.until(lambda: alone.engine.node.leader is None)
     assert not would_defer(cluster, alone)
-    behind.engine.applier.commit += cluster.config.limits.store_flush_entries
-    assert not would_defer(cluster, behind)
+
+
+def test_follower_does_not_defer_a_large_backlog(cluster: VirtualCluster) -> None:
+    follower = followers(cluster)[0]
+    with frozen_store(follower):
+        for call in [cluster.till.submit(calls.ship({"mug": 1})) for _ in range(400)]:
+            cluster.ends(call)
+        cluster.until(lambda: follower.engine.node.commit == cluster.leader.engine.node.commit)
+    assert not would_defer(cluster, follower)
 
 
 def test_follower_applies_entries_immediately_while_serving_a_client(
