@@ -11,7 +11,8 @@ from pathlib import Path
 
 _sync_data = getattr(os, "fdatasync", os.fsync)  # Not every system has fdatasync.
 
-_ZEROS = bytes(1 << 20)
+_ZEROS = bytes(64 << 10)
+"""Linux caches a file in units as large as its writes, and a large unit slows down each sync."""
 
 
 class Files:
