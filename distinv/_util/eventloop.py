@@ -22,6 +22,8 @@ import anyio.lowlevel
 if TYPE_CHECKING:
     import asyncio
 
+    from distinv._util.prompt_future import PromptFuture
+
 T = TypeVar("T")
 
 
@@ -183,7 +185,7 @@ class SocketReader(Generic[T]):
         self._read = read
         self._found: T | None = None
         """Data that was read but not returned yet, for example because the wait was cancelled."""
-        self._waiter: asyncio.Future[None] | None = None
+        self._waiter: PromptFuture | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         """The loop that is watching the socket, if any."""
         self._closed = False
@@ -222,7 +224,9 @@ class SocketReader(Generic[T]):
             loop.add_reader(self._socket, self._on_readable)
         except NotImplementedError:
             return False
-        self._loop = loop
+        from distinv._util.prompt_future import PromptFuture  # It imports asyncio.
+
+        self._loop, self._new_waiter = loop, PromptFuture
         return True
 
     def _unwatch(self) -> None:
@@ -231,8 +235,7 @@ class SocketReader(Generic[T]):
             self._loop = None
 
     async def _wait(self) -> None:
-        assert self._loop is not None
-        self._waiter = self._loop.create_future()
+        self._waiter = self._new_waiter(loop=self._loop)
         try:
             await self._waiter
         finally:
@@ -249,7 +252,7 @@ class SocketReader(Generic[T]):
                 waiter.set_exception(error)
             else:
                 if self._found:
-                    waiter.set_result(None)
+                    waiter.resume()
 
 
 class Alarm:

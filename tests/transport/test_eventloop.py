@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from collections.abc import Iterator
+from contextvars import ContextVar
 
 import anyio
 import pytest
@@ -143,3 +145,24 @@ async def test_alarm_rung_before_wait_wakes_exactly_once() -> None:
             await anyio.wait_all_tasks_blocked()
             alarm.ring()
     alarm.close()
+
+
+@pytest.mark.parametrize("anyio_backend", ["asyncio", ("asyncio", {"use_uvloop": True})])
+async def test_reader_resumes_its_task_in_the_same_iteration_and_context(
+    ends: tuple[socket.socket, socket.socket], anyio_backend: object
+) -> None:
+    near, far = ends
+    order: list[str] = []
+    name = ContextVar("name", default="another context")
+
+    def read() -> bytes:
+        asyncio.get_running_loop().call_soon(order.append, "next iteration")
+        return near.recv(1)
+
+    reader = SocketReader(near, read)
+    name.set("task")
+    far.send(b"a")
+    await reader.next()
+    order.append(name.get())
+    reader.close()
+    assert order == ["task"]
