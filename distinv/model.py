@@ -527,6 +527,8 @@ class Page(Generic[T]):
     next: Cursor | None = None
     as_of: int = field(default=0, eq=False)
     """Seq at which this page was read."""
+    archived_to: int = field(default=0, eq=False)
+    """In a page of one cluster's ledger, the seq up to which entries have been archived, or 0."""
 
     def __iter__(self) -> Iterator[T]:
         return iter(self.items)

@@ -302,7 +302,8 @@ def ledger(
         **options: See `ReadOptions`.
 
     Raises:
-        InvalidRequest: `since` or `after` refers to a seq that was lost in a restore.
+        InvalidRequest: `since` or `after` refers to history that was lost in a restore or has been
+            archived.
     """
     at = isinstance(since, datetime)
     query = queries.LedgerQuery(
@@ -315,7 +316,12 @@ def ledger(
         exact_int(limit),
         bool(newest_first),
     )
-    return _prepare_page(query, options, lambda page: map(ledger_entry_of, page.entries))
+
+    def read(page: queries.LedgerPage) -> Page[LedgerEntry]:
+        entries = tuple(map(ledger_entry_of, page.entries))
+        return Page(entries, page.next, page.seq, page.archived_to)
+
+    return _prepare(query, options, read)
 
 
 def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:

@@ -213,6 +213,13 @@ class Watch:
                 oldest_token=oldest,
                 seq=answer.seq,
             )
+        if answer.archived_to:
+            raise WatchCompacted(
+                f"The history up to seq {answer.archived_to} has been archived. Read the stock "
+                "again, and watch from the seq at which it was read.",
+                oldest_token=oldest,
+                seq=answer.seq,
+            )
         if answer.lost or _has_diverged(before, answer, linearizable=first):
             raise WatchCompacted(
                 f"The history up to seq {before.seq} has been replaced by a restore. Read the "

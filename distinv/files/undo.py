@@ -140,7 +140,14 @@ class _Undo:
             if is_first:
                 report("searching the history", self._position[0], end[0])
             page = await self._backend.query(query_builders.history(self._position, PAGE_ROWS))
-            if page.end <= self._position:
+            if page.archived_to and self._position == (0, 0):
+                self._position = page.archived_to, 0
+                self._notes.append(
+                    f"the history up to seq {page.archived_to} has been archived; any part of the "
+                    "import from that time stays, and items last changed then count as new"
+                )
+                continue
+            if page.archived_to or page.end <= self._position:
                 raise Unavailable("the history changed while it was being read; try again")
             await self._backend.run_blocking(partial(self._history.read, page.rows))
             self._position = page.end

@@ -51,7 +51,8 @@ def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) 
 
 def _wrong_location(claims: Claims, location: str | None, can_be_named: bool) -> str:
     unknown = (
-        "but the command refers to an id or seq that does not exist yet, so its location is unknown"
+        "but the command refers to an id or seq that does not exist yet or has been archived, so "
+        "its location is unknown"
     )
     wrong = unknown if location is None else f"not at {location}"
     hint = "; specify the location" if location == MAIN and can_be_named else ""

@@ -16,8 +16,8 @@ from datetime import datetime
 from pathlib import Path
 
 import msgspec
-from attrs import astuple, frozen
-from msgspec.structs import replace
+from attrs import frozen
+from msgspec.structs import astuple, replace
 
 from distinv._util.progress import report
 from distinv.api.arguments import time_us_of
@@ -30,6 +30,7 @@ from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import CountRow, LocationRow, ReservationRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import LOW, OUT
+from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
@@ -102,13 +103,15 @@ def rewind(store: Path, until: int | datetime) -> Dropped:
 
 def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
     old = read_state(database)
-    seq, number, time_us = _last_kept(database, until)
+    seq, number, time_us = _last_kept(database, until, old.horizon)
+    reservation = max(_last_id(database, "reservations"), old.horizon.last_reservation)
+    count = max(_last_id(database, "counts"), old.horizon.last_count)
     # This skip tells `skip_numbers` which numbers were used, after their rows are gone.
     used = Skip(
         seq,
         max([old.seq, *[each.seq for each in old.skips]]),
-        max([_last_id(database, "reservations"), *[each.reservation for each in old.skips]]),
-        max([_last_id(database, "counts"), *[each.count for each in old.skips]]),
+        max([reservation, *[each.reservation for each in old.skips]]),
+        max([count, *[each.count for each in old.skips]]),
     )
     # A client that has seen the backup's last entry must not find that entry in the new cluster.
     position = make_entry(old.position, old.ballot, time_us, EntryKind.COMMANDS, _encode(used))
@@ -137,7 +140,9 @@ def _last_id(database: sqlite3.Connection, table: str) -> int:
     return int(database.execute(f"SELECT coalesce(max(id), 0) FROM {table}").fetchone()[0])
 
 
-def _last_kept(database: sqlite3.Connection, until: int | datetime) -> tuple[int, int, int]:
+def _last_kept(
+    database: sqlite3.Connection, until: int | datetime, horizon: Horizon
+) -> tuple[int, int, int]:
     """Return the seq, expiry number and time of the last history row before `until`."""
     report("finding the last command to keep")
     seq, time_us = (
@@ -145,6 +150,11 @@ def _last_kept(database: sqlite3.Connection, until: int | datetime) -> tuple[int
     )
     rows = LedgerReader(database).rows(last=seq - 1, newest_first=True)
     command = next(((row[0], 0, row[1]) for row in rows if row[1] < time_us), None)
+    if horizon.seq and (command is None or command[0] <= horizon.seq):
+        raise ConfigError(
+            f"the history up to seq {horizon.seq} has been archived, and the backup has no later "
+            f"command before {_name(until)}; restore the archive file or an earlier backup instead"
+        )
     if command is None:
         raise ConfigError(
             f"the backup has no command before {_name(until)}, so nothing would be restored; "
@@ -191,10 +201,10 @@ def _drop_after(database: sqlite3.Connection, state: StoreState, number: int) ->
 
 def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
     """Replace every row that can still change with the result of replaying the history."""
-    replay = Replay()
+    replay = Replay.opened(database, state.horizon)
     for _ in replay.read(database, state.seq):
         pass  # Finished reservations and stocktakes are already stored in their last state.
-    locations = {MAIN: LocationRow(MAIN, True, 0)} | replay.locations
+    locations = {MAIN: LocationRow(MAIN, True, 0)} | dict(replay.locations)
     stocked: Counter[str] = Counter()
     available: Counter[str] = Counter()
     for (sku, name), level in replay.levels.items():

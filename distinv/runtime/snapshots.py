@@ -22,13 +22,15 @@ from distinv.entry import SnapshotHead
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import start_writeback, sync_directory, sync_file
-from distinv.inventory.database.schema import open_reader
+from distinv.inventory.database.schema import open_reader, read_state
 from distinv.inventory.database.snapshot import (
     Snapshot,
     SnapshotFile,
     install_snapshot,
     verify_snapshot,
 )
+from distinv.inventory.protocol.history import Record
+from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.server.engine import Engine
 from distinv.server.snapshot_fetch import SnapshotSink
@@ -166,9 +168,8 @@ class FileSnapshots:
 
     def continues(self, machine: StateMachine) -> bool:
         with closing(open_reader(str(self._incoming), immutable=True)) as database:
-            return LedgerReader(database).last_record(machine.seq) == machine.last_record(
-                machine.seq
-            )
+            last = LedgerReader(database).last_record(machine.seq)
+            return _continues(machine, last, read_state(database).horizon)
 
     def install(self, head: SnapshotHead) -> StateMachine:
         store = self._data_dir / STORE_FILE
@@ -206,6 +207,11 @@ def _check_room(data_dir: Path) -> None:
                 f"its disk has no room for a copy of the store ({needed / 1e6:,.0f} MB needed, "
                 f"{free / 1e6:,.0f} MB free); free some space in {data_dir}"
             )
+
+
+def _continues(machine: StateMachine, last: Record | None, horizon: Horizon) -> bool:
+    """Return whether `machine` ends with the record `last`, unless a snapshot has archived both."""
+    return horizon.remaining(last) == horizon.remaining(machine.last_record(machine.seq))
 
 
 def _unlinked(snapshot: Snapshot) -> Snapshot:
@@ -250,7 +256,7 @@ class MemorySnapshots:
 
     def continues(self, machine: StateMachine) -> bool:
         assert self._found is not None, "the snapshot has not been verified"
-        return self._found.last_record(machine.seq) == machine.last_record(machine.seq)
+        return _continues(machine, self._found.last_record(machine.seq), self._found.horizon)
 
     def install(self, head: SnapshotHead) -> StateMachine:
         found, self._found = self._found, None

@@ -89,7 +89,7 @@ class Histories:
         """
         node = self._node
         if mark.log_index < node.log.base.index:
-            return self._machine.ledger_checksum(mark.seq, mark.number) == mark.checksum
+            return self._machine.has_history(mark.seq, mark.number, mark.checksum)
         own = node.log.position(mark.log_index)
         if own is not None and own.hash.startswith(mark.hash_prefix):
             return True

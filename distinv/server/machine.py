@@ -108,10 +108,8 @@ class Machine(Protocol):
         """
         ...
 
-    def ledger_checksum(self, seq: int, number: int) -> int | None:
-        """Return the checksum of the last ledger row at or before this position, or None if the
-        position is past the end of the ledger.
-        """
+    def has_history(self, seq: int, number: int, checksum: int) -> bool:
+        """Return whether the ledger has or had a position that `ledger_end` once returned."""
         ...
 
     def has_lost(self, seq: int) -> bool:

@@ -69,7 +69,7 @@ ELSEWHERE: list[Call[Any]] = [
 
 
 def test_every_operation_requires_a_permission() -> None:
-    assert {each.right for each in OPERATION_SINCE} == RIGHTS.keys() - {"read", "operate"}
+    assert {each.right for each in OPERATION_SINCE} == RIGHTS.keys() - {"read"}
 
 
 @pytest.mark.parametrize(("right", "call"), NEEDS)

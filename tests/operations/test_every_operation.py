@@ -81,9 +81,8 @@ def run_in_store(steps):
 
 def test_every_operation_has_an_example():
     drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
-    assert set(d.OPERATION_SINCE) - drawn == set(), (
-        "no builder in __all__ of api/calls.py creates these operations"
-    )
+    public = {each for each in d.OPERATION_SINCE if each.right != "operate"}
+    assert public - drawn == set(), "no builder in __all__ of api/calls.py creates these operations"
 
 
 # --- credentials ----------------------------------------------------------------------------------

@@ -10,7 +10,12 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.errors import NotFound, StorageError
-from distinv.inventory.apply import holds, operations, stocktake  # noqa: F401 (they fill APPLY)
+from distinv.inventory.apply import (  # noqa: F401 (they fill APPLY)
+    archiving,
+    holds,
+    operations,
+    stocktake,
+)
 from distinv.inventory.apply.transaction import APPLY, OperationRejected, Transaction
 from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Command
 from distinv.inventory.protocol.declarations import require_all

@@ -112,7 +112,7 @@ def expire(transaction: Transaction, row: ReservationRow) -> None:
 def _find(transaction: Transaction, number: int) -> ReservationRow:
     row = transaction.tables.reservations.rows.get(number)
     if row is None:
-        raise OperationRejected(Reason.NO_RESERVATION, number)
+        raise OperationRejected(*transaction.tables.reservations.rows.missing(number))
     return row
 
 

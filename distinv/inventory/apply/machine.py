@@ -40,6 +40,7 @@ from distinv.errors import (
     TooManyLines,
     UpgradeNeeded,
 )
+from distinv.inventory.apply.archiving import remove_archived, use_horizon
 from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.file import StoreFile
@@ -90,6 +91,7 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.digest import stock_digest
+from distinv.inventory.state.horizon import NEVER, Horizon
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger_table import HistoryPosition
 from distinv.inventory.state.reading import Reader
@@ -208,6 +210,7 @@ class StateMachine:
         self.position = state.position
         self._voters = (state.voters_index, state.voters_ballot, state.voters)
         self._tables = Tables(database, limits, state)
+        use_horizon(self._tables, state.horizon)
         self.revoked = dict(state.revoked)
         """Revoked credential names."""
         self.dropped_keys = state.dropped_keys
@@ -307,6 +310,8 @@ class StateMachine:
             keys.expire(time_us)
         if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
             execution.expire()
+        if self._tables.ledger.horizon.due_us <= time_us:
+            remove_archived(self._tables, execution.seq, time_us)
 
     def _apply_commands(self, entry: Entry, applied: list[Applied], build_results: bool) -> None:
         try:
@@ -337,10 +342,18 @@ class StateMachine:
 
     @property
     def due_us(self) -> int | None:
-        """Log time at which the next reservation expires, or None if no reservation is held."""
+        """Log time of the next expiry or removal of archived history, or None if there is none."""
         reservations = self._tables.reservations
         first = reservations.first() if reservations.deadlines else None
-        return None if first is None else first.deadline_us
+        due_us = self._tables.ledger.horizon.due_us
+        if first is not None:
+            return min(due_us, first.deadline_us)
+        return None if due_us == NEVER else due_us
+
+    @property
+    def horizon(self) -> Horizon:
+        """The point up to which the history has been archived."""
+        return self._tables.ledger.horizon
 
     def _apply_settings(self, settings: ClusterSettings, index: int) -> None:
         """Switch to a new protocol version and new limits. The version never decreases."""
@@ -656,6 +669,8 @@ class StateMachine:
             position += _encode(tuple(self.revoked.items()))
         if self.skips or self.dropped_keys:
             position += _encode((self.skips, self.dropped_keys))
+        if self.horizon.seq:
+            position += _encode(msgspec.structs.replace(self.horizon, checksum=0))
         total = self._tables.digest_sum.to_bytes(16, "big")
         return blake2b(total + position, digest_size=16).hexdigest()
 
@@ -674,6 +689,15 @@ class StateMachine:
             return None
         with self._guard():
             return ledger.checksum((seq, number))
+
+    def has_history(self, seq: int, number: int, checksum: int) -> bool:
+        """Return whether the ledger has or had a position that `ledger_end` once returned.
+
+        Archived rows cannot be compared, so they count as equal unless a restore has lost them.
+        """
+        if (seq, number) < (self.horizon.seq, 0):
+            return not self.has_lost(seq)
+        return self.ledger_checksum(seq, number) == checksum
 
     def last_record(self, up_to: int) -> Record | None:
         """Return the ledger record of the last accepted command with a seq of at most `up_to`."""
@@ -808,6 +832,7 @@ class StateMachine:
             self.dropped_keys,
             self._indexed_after,
             keys.expired_us,
+            self.horizon,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

@@ -273,6 +273,8 @@ def _restore_threshold(cell: ItemCell, before: ThresholdCell | None) -> None:
 @applies(Reverse)
 def _reverse(transaction: Transaction, operation: Reverse) -> None:
     ledger = transaction.tables.ledger
+    if operation.seq <= ledger.horizon.seq:
+        raise OperationRejected(Reason.SEQ_ARCHIVED, operation.seq, ledger.horizon.seq)
     record = ledger.record(operation.seq) if operation.seq < transaction.seq else None
     if record is None:
         raise OperationRejected(Reason.NOT_ACCEPTED, operation.seq)

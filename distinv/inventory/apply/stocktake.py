@@ -144,7 +144,7 @@ def _find(transaction: Transaction, number: int) -> CountRow:
     """Return an open stocktake, or reject the command."""
     row = transaction.tables.counts.get(number)
     if row is None:
-        raise OperationRejected(Reason.NO_COUNT, number)
+        raise OperationRejected(*transaction.tables.counts.missing(number))
     if row.state != CountState.OPEN:
         applied = row.state == CountState.APPLIED
         reason = Reason.COUNT_APPLIED if applied else Reason.COUNT_DISCARDED

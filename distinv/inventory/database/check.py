@@ -7,7 +7,7 @@ a data directory.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, MutableMapping
 from itertools import chain
 from typing import Any
 
@@ -29,6 +29,7 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution_of
+from distinv.inventory.state.horizon import NO_HORIZON, SWEEP_SLICES
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import GENERATION_BITS, LedgerIndex
 from distinv.inventory.state.ledger_table import former_unit_key
@@ -104,6 +105,8 @@ def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[
         yield "the log position is out of range"
     if not 0 <= state.time_us <= COUNT_MAX:
         yield "the log time is out of range"
+    if state.horizon != NO_HORIZON and not _is_possible(state):
+        yield "the archive horizon is out of range"
     since_5 = {} if state.indexed_after is None else _INVALID_ROWS_SINCE_5
     for table, invalid in (_INVALID_ROWS | since_5).items():
         if (
@@ -124,6 +127,18 @@ def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[
                 yield f"stocktake {number} has an inconsistent id or state"
     except (msgspec.MsgspecError, TypeError, ValueError) as error:
         yield f"a row of sessions, reservations, stocktakes or items cannot be read: {error}"
+
+
+def _is_possible(state: StoreState) -> bool:
+    horizon = state.horizon
+    numbers = (horizon.due_us, horizon.last_reservation, horizon.last_count, *horizon.removed)
+    return (
+        state.indexed_after is not None
+        and all(0 <= each <= COUNT_MAX for each in numbers)
+        and horizon.removed <= (horizon.seq, 0) < (state.seq, 0)
+        and 0 <= horizon.unswept <= SWEEP_SLICES
+        and horizon.step_lines > 0
+    )
 
 
 def _is_not(kind: str, *columns: str) -> str:
@@ -191,7 +206,7 @@ def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[st
 
 def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
     """Replay the history, and compare the result with the stored tables."""
-    replay = Replay()
+    replay = Replay.opened(database, state.horizon)
     for found in replay.read(database, state.seq):
         if isinstance(found, str):
             yield found
@@ -214,12 +229,12 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
     locations = database.execute("SELECT name, sellable, version FROM locations")
     yield from _differences(
         "location",
-        {MAIN: LocationRow(MAIN, True, 0)} | replay.locations,
+        {MAIN: LocationRow(MAIN, True, 0)} | dict(replay.locations),
         ((name, LocationRow(name, bool(sellable), at)) for name, sellable, at in locations),
     )
     points = database.execute("SELECT sku, reorder_point FROM thresholds")
     yield from _differences("reorder point", replay.thresholds, points)
-    yield from _former_unit_problems(database, replay)
+    yield from _former_unit_problems(database, replay, state.horizon.removed[0])
 
 
 _TABLES: dict[type[Row], tuple[str, str]] = {
@@ -254,7 +269,7 @@ def _without_time(row: Any) -> Any:
 
 
 def _differences(
-    what: str, expected: dict[Any, Any], stored: Iterable[tuple[Any, Any]]
+    what: str, expected: MutableMapping[Any, Any], stored: Iterable[tuple[Any, Any]]
 ) -> Iterator[str]:
     """Compare stored (key, value) pairs with `expected`, removing each key that is found."""
     message = "{} {}: the store has {}, but replaying the ledger gives {}"
@@ -265,8 +280,10 @@ def _differences(
         yield message.format(what, key, None, replayed)
 
 
-def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:
-    """Check the index that records changes to the unit or scale of items.
+def _former_unit_problems(
+    database: sqlite3.Connection, replay: Replay, after: int
+) -> Iterator[str]:
+    """Check the index that records changes to the unit or scale of items after the seq `after`.
 
     Protocol 3 introduced this index, so earlier changes are not in it. No change after the first
     indexed change may be missing.
@@ -279,7 +296,7 @@ def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Itera
         for item, seq in replay.former_units
         if seq >= first
     }
-    for seq in sorted({seq for _, seq in found ^ expected}):
+    for seq in sorted({seq for _, seq in found ^ expected if seq > after}):
         yield f"the index of unit changes does not match the ledger at seq {seq}"
 
 

@@ -47,6 +47,8 @@ def _key_table_problems(
     """Check that each row of the key table matches its ledger record."""
     rows = database.execute("SELECT key, seq, time_us, hash FROM keys ORDER BY seq")
     for key, seq, time_us, digest in tracked("checking the keys", rows, lambda: state.keys):
+        if seq <= state.horizon.seq:
+            continue  # The key has expired, and only awaits its removal.
         record = ledger.record(seq)
         if record is None:
             yield f"key {key!r} refers to seq {seq}, which is not in the ledger"

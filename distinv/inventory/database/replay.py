@@ -11,14 +11,15 @@ from __future__ import annotations
 
 import sqlite3
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, MutableMapping
 from heapq import merge
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 from attrs import Factory, define
 
 from distinv._util.progress import tracked
+from distinv.inventory.database.opening import OpeningRows
 from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
     SIGNALS,
@@ -38,13 +39,13 @@ from distinv.inventory.protocol.outcomes import (
     State,
     ThresholdRow,
 )
+from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import FIRST_SEQ, LAST_SEQ, LedgerReader
 
 Key = tuple[str, str]
 
 
-@define
-class ReplayedLevel:
+class ReplayedLevel(msgspec.Struct, array_like=True):
     """The non-key columns of a level's row, in table order."""
 
     on_hand: int = 0
@@ -66,20 +67,42 @@ Row: TypeAlias = ReservationRow | CountRow | Reversal
 class Replay:
     """The state that results from replaying the history."""
 
-    levels: dict[Key, ReplayedLevel] = Factory(dict)
-    items: dict[str, ItemRow] = Factory(dict)
-    locations: dict[str, LocationRow] = Factory(dict)
-    reservations: dict[int, ReservationRow] = Factory(dict)
+    levels: MutableMapping[Key, ReplayedLevel] = Factory(dict)
+    items: MutableMapping[str, ItemRow] = Factory(dict)
+    locations: MutableMapping[str, LocationRow] = Factory(dict)
+    reservations: MutableMapping[int, ReservationRow] = Factory(dict)
     """The open reservations."""
-    counts: dict[int, CountRow] = Factory(dict)
+    counts: MutableMapping[int, CountRow] = Factory(dict)
     """The open stocktakes."""
     created: Counter[type[Row]] = Factory(Counter)
-    """Number of rows of each type that the history has created."""
-    _last_ids: Counter[type[Row]] = Factory(Counter)
-    thresholds: dict[str, int] = Factory(dict)
+    """Number of rows of each type that the history has created, or found open at its start."""
+    last_ids: Counter[type[Row]] = Factory(Counter)
+    _archived_ids: int = 0
+    """Reservations up to this id may have been finished before the remaining history begins."""
+    thresholds: MutableMapping[str, int] = Factory(dict)
     """Reorder points by SKU."""
     former_units: list[tuple[ItemRow, int]] = Factory(list)
     """Records each time an item was deleted or changed its unit or scale, as (old row, seq)."""
+
+    @classmethod
+    def opened(cls, database: sqlite3.Connection, horizon: Horizon) -> Replay:
+        """Return the state at which a store's remaining history begins."""
+        if not horizon.has_opening:
+            return cls()
+        stored = StoredReplay(database, horizon)
+        return cls(
+            levels=dict(stored.levels),
+            items=dict(stored.items),
+            locations=dict(stored.locations),
+            reservations=dict(stored.reservations),
+            counts=dict(stored.counts),
+            created=Counter(
+                {ReservationRow: len(stored.reservations), CountRow: len(stored.counts)}
+            ),
+            last_ids=stored.last_ids,
+            archived_ids=horizon.last_reservation,
+            thresholds=dict(stored.thresholds),
+        )
 
     def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str | Row]:
         """Replay a store's whole history.
@@ -95,13 +118,29 @@ class Replay:
             if record.time_us < time_us:
                 yield f"{what} is older than the preceding row"
             time_us = record.time_us
-            for effect in record.effects:
-                for problem in self._add(record, effect):
-                    yield f"{what}: {problem}"
-                if effect.subject is not None and (row := self._take_final(record, effect)):
-                    yield row
+            for found in self.add(record):
+                yield f"{what}: {found}" if isinstance(found, str) else found
         yield from self.reservations.values()
         yield from self.counts.values()
+
+    def add(self, record: Record) -> Iterator[str | Row]:
+        """Replay one record. Yields its inconsistencies, and the rows that it finishes."""
+        for effect in record.effects:
+            if self._repeats_archived(effect):
+                continue
+            yield from self._add(record, effect)
+            if effect.subject is not None and (row := self._take_final(record, effect)):
+                yield row
+
+    def _repeats_archived(self, effect: Effect) -> bool:
+        """Return whether the effect releases a reservation that may already have been removed."""
+        row = effect.subject
+        return (
+            effect.kind == Kind.RELEASE
+            and not effect.lines
+            and isinstance(row, ReservationRow)
+            and row.id <= self._archived_ids
+        )
 
     def _take_final(self, record: Record, effect: Effect) -> Row | None:
         """Remove and return the effect's row, if that row can no longer change."""
@@ -151,11 +190,11 @@ class Replay:
             what, creates = "stocktake", effect.kind == Kind.OPEN_COUNT
         else:
             return
-        known = row.id <= self._last_ids[type(row)]  # Ids are assigned in increasing order.
+        known = row.id <= self.last_ids[type(row)]  # Ids are assigned in increasing order.
         if known == creates:
             yield f"{what} {row.id} was {'created twice' if known else 'never created'}"
         elif creates:
-            self._last_ids[type(row)] = row.id
+            self.last_ids[type(row)] = row.id
             self.created[type(row)] += 1
 
     def _apply_subjects(self, record: Record, effect: Effect) -> None:
@@ -204,6 +243,36 @@ class Replay:
             lines |= {line.sku: line for line in row.lines}
         together = tuple(lines[sku] for sku in sorted(lines))
         self.counts[row.id] = msgspec.structs.replace(row, lines=together)
+
+
+class StoredReplay(Replay):
+    """A replay that continues from the opening balances, and can write them back."""
+
+    def __init__(self, database: sqlite3.Connection, horizon: Horizon) -> None:
+        self._rows: dict[str, OpeningRows[Any, Any]] = {
+            name: OpeningRows(database, name, *types) for name, types in _OPENING_TYPES.items()
+        }
+        super().__init__()
+        self.last_ids[ReservationRow] = horizon.last_reservation
+        self.last_ids[CountRow] = horizon.last_count
+        for name, rows in self._rows.items():
+            setattr(self, name, rows)
+
+    def write(self) -> None:
+        """Store the current state as the opening balances, in the open transaction."""
+        for rows in self._rows.values():
+            rows.write()
+
+
+_OPENING_TYPES: dict[str, tuple[Any, type]] = {
+    "levels": (Key, ReplayedLevel),
+    "items": (str, ItemRow),
+    "locations": (str, LocationRow),
+    "reservations": (int, ReservationRow),
+    "counts": (int, CountRow),
+    "thresholds": (str, int),
+}
+"""The fields of `Replay` that the opening balances consist of, with their key and value types."""
 
 
 def _name(key: Key) -> str:

@@ -17,6 +17,7 @@ import msgspec
 
 from distinv.entry import NO_BALLOT, NO_HASH, Ballot, Position, VoterSet
 from distinv.errors import StorageError
+from distinv.inventory.state.horizon import NO_HORIZON, Horizon
 from distinv.inventory.state.numbering import Skip
 from distinv.wire.batch import Revoked
 from distinv.wire.shared_limits import Limit
@@ -106,6 +107,10 @@ _TABLES_SINCE_5 = (
 )
 INDEXES_SINCE = 3
 """First protocol version with these tables. Earlier releases reject a snapshot that has them."""
+OPENING_TABLE = """CREATE TABLE opening (
+    kind TEXT NOT NULL, key BLOB NOT NULL, body BLOB NOT NULL, PRIMARY KEY (kind, key)
+) WITHOUT ROWID"""
+"""The table of opening balances, which is created when archived history is first removed."""
 
 _CREATE = (
     f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {TABLES_VERSION};"
@@ -160,6 +165,9 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """Seq after which keys and references are in the hash indexes, or None before schema 5."""
     keys_expired_us: int = -1
     """Indexed keys up to this time stay expired, even if `Limits.keys_kept_us` is increased."""
+    horizon: Horizon = NO_HORIZON
+    archived_before: int | None = None
+    """In an archive file, the seq or time that it was made for. Using it as a store clears this."""
 
     @property
     def position(self) -> Position:
@@ -283,8 +291,11 @@ def check_copy(database: sqlite3.Connection, name: str) -> None:
         raise StorageError(f"{name} is damaged: {found}")
     # This runs in a worker thread, so it cannot use the event loop's template.
     with closing(_empty()) as own:
-        if read_state(database).indexed_after is not None:
+        state = read_state(database)
+        if state.indexed_after is not None:
             add_indexes(own, EMPTY_STATE)
+        if state.horizon.has_opening:
+            own.execute(OPENING_TABLE)
         if _definitions(own) != _definitions(database):
             raise StorageError(f"{name} does not have the tables of an inventory store")
 

@@ -100,6 +100,7 @@ class Kind(IntEnum):
     BACK_IN_STOCK = 24
     KEY = 25
     """Records the idempotency key of the command."""
+    ARCHIVE = 26
 
 
 # --- operations -------------------------------------------------------------------------------
@@ -502,6 +503,32 @@ class EnsureLocation(BaseOperation, frozen=True, tag=21):
     def touches(self) -> Sequence[Target]:
         return [LocationEntry(self.name)]
 
+
+@operation(since=3, right="operate", kind=Kind.ARCHIVE, reason=None, across=Across.REJECTED)
+class Archive(BaseOperation, frozen=True, tag=22):
+    """Remove the history up to and including the command at `seq`, which a file has saved.
+
+    This operation has no public builder, so that nothing is removed without such a file.
+    """
+
+    seq: int
+    fingerprint: int
+    """The `history.fingerprint` of the command at `seq` in the file."""
+    after_seq: int
+    """The seq after which the file's history begins."""
+    step_lines: int = 1_000
+    """Number of lines to remove per log entry. The default takes about 10 ms."""
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        if not (0 <= self.after_seq <= self.seq < 2**62 and 1 <= self.step_lines <= _STEP_MAX):
+            raise error_of(Reason.ARCHIVE_RANGE)
+
+    def touches(self) -> Sequence[Target]:
+        return []
+
+
+_STEP_MAX = 10_000
 
 require_all(BaseOperation.__subclasses__(), OPERATION_SINCE, "declare it with @operation(...)")
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import TypeAlias
+from zlib import crc32
 
 import msgspec
 
@@ -138,6 +139,16 @@ def replayed_outcome(record: Record) -> Accepted:
 
 
 _PUTS = (Kind.PUT_ITEM.value, Kind.PUT_LOCATION.value)
+
+
+def fingerprint(record: Record) -> int:
+    """Return a checksum that identifies a command by its time and its stock movements.
+
+    Unlike `row_checksum`, it does not depend on the release that wrote the row, so the outcome of a
+    command may depend on it.
+    """
+    moves = [(row.sku, row.location, row.delta, row.on_hand_after) for row in ledger_rows(record)]
+    return crc32(msgspec.msgpack.encode((record.seq, record.time_us, moves)))
 
 
 def ledger_rows(record: Record) -> list[LedgerRow]:

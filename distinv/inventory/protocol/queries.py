@@ -332,6 +332,8 @@ class LedgerPage(ArrayStruct, frozen=True, tag=6):
     seq: int
     entries: tuple[LedgerRow, ...]
     next: tuple[int, int] | None = None
+    archived_to: int = 0
+    """Seq of the last archived command, or 0 if nothing has been archived."""
 
 
 class Resolved(ArrayStruct, frozen=True, tag=7):
@@ -412,6 +414,8 @@ class History(ArrayStruct, frozen=True, tag=12):
     """
     lost: bool = False
     """Whether the requested position was lost when the cluster was restored from a backup."""
+    archived_to: int = 0
+    """Seq of the last archived command if the requested position is before it, and otherwise 0."""
 
 
 class Unknown(ArrayStruct, frozen=True, tag=13):

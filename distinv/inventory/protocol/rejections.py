@@ -123,6 +123,12 @@ class Reason(IntEnum):
     UNIT_CHANGED = 71
     UNIT_CHANGED_SINCE = 72
     UNIT_HAS_REORDER_POINT = 73
+    ARCHIVE_RANGE = 74
+    OTHER_HISTORY = 75
+    TOO_RECENT = 76
+    SEQ_ARCHIVED = 77
+    RESERVATION_ARCHIVED = 78
+    COUNT_ARCHIVED = 79
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -254,6 +260,29 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         Rejected,
         "The reorder point of {!r} is measured in {!r}. Remove it before changing the unit, "
         "then set it again.",
+    ),
+    Reason.ARCHIVE_RANGE: (InvalidRequest, "The archive's seq or step size is out of range."),
+    Reason.OTHER_HISTORY: (
+        Rejected,
+        "The file does not contain this inventory's history up to seq {}. It belongs to another "
+        "inventory, or this one has been restored since. Archive to a new file.",
+    ),
+    Reason.TOO_RECENT: (
+        Rejected,
+        "The idempotency keys of that history have not expired yet. The latest date that can be "
+        "archived is {}.",
+    ),
+    Reason.SEQ_ARCHIVED: (
+        NotFound,
+        "Cannot reverse seq {}: the history up to seq {} has been archived. Use adjust instead.",
+    ),
+    Reason.RESERVATION_ARCHIVED: (
+        UnknownReservation,
+        "There is no reservation {}. Those that were finished by seq {} have been archived.",
+    ),
+    Reason.COUNT_ARCHIVED: (
+        UnknownCount,
+        "There is no stocktake {}. Those that were finished by seq {} have been archived.",
     ),
 }
 """Error class and message template for each reason.

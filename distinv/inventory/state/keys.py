@@ -128,14 +128,16 @@ class KeyTable:
         if row is None and self.count and not self._filter.excludes(key):
             fields = self._read("SELECT key, seq, time_us, hash FROM keys WHERE key = ?", (key,))
             row = None if fields is None else KeyRow(*fields)
-        if row is not None and self._is_due(row.time_us, now_us):
+        if row is not None and (
+            self._is_due(row.time_us, now_us) or row.seq <= self._tables.ledger.horizon.seq
+        ):
             self._due, row = row, None
         return row
 
     def _from_ledger(self, key: str, now_us: int) -> KeyRow | None:
         """Return the last indexed use of a key, unless it has expired."""
         assert self._index is not None
-        for seq in self._index.newest_first(key):
+        for seq in self._index.newest_first(key, self._tables.ledger.horizon.seq + 1):
             record = self._tables.ledger.record(seq)
             if record is None:
                 raise StorageError(

@@ -8,13 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from distinv.config import Limits
-from distinv.errors import StorageError
+from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Record, ledger_rows
 from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow
+from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.tables import Tables
 
 _LAST_LINE = 1 << 40
+_WHOLE_RECORD = 1 << 32
+"""A cursor with at least this line number follows all lines of its record."""
 _BLOCK_LINES = 6
 """Cost of decompressing a block, expressed as the equivalent number of scanned lines."""
 
@@ -22,7 +25,13 @@ _BLOCK_LINES = 6
 def ledger_page(tables: Tables, query: LedgerQuery, last_seq: int, limits: Limits) -> LedgerPage:
     """Run a ledger query against the state at `last_seq`."""
     reader = tables.ledger.reader
-    first, last = _bounds(reader, query, last_seq)
+    horizon = tables.ledger.horizon
+    if horizon.seq and _asks_for_archived(query, horizon):
+        raise InvalidRequest(
+            f"The ledger up to seq {horizon.seq} has been archived. Start after that seq, and read "
+            "earlier entries from the archive with `distinv ledger --file`."
+        )
+    first, last = _bounds(reader, query, horizon.seq + 1, last_seq)
     page = _Page(query, limits)
     begun = None if query.after is None else query.after[0]
     scanned = 0
@@ -39,7 +48,21 @@ def ledger_page(tables: Tables, query: LedgerQuery, last_seq: int, limits: Limit
         if scanned >= limits.page_scan_rows:
             page.stop_after(record.seq)
             break
-    return LedgerPage(last_seq, tuple(page.rows), page.next)
+    return LedgerPage(last_seq, tuple(page.rows), page.next, horizon.seq)
+
+
+def _asks_for_archived(query: LedgerQuery, horizon: Horizon) -> bool:
+    """Return whether the query names a start that is archived.
+
+    Such a caller would miss entries without noticing. A query from the very beginning just lists
+    what remains.
+    """
+    after = None if query.newest_first else query.after
+    return (
+        1 < (query.since_seq or 0) <= horizon.seq
+        or (query.since_us is not None and query.since_us <= horizon.time_us)
+        or (after is not None and (1, 0) <= after < (horizon.seq, _WHOLE_RECORD))
+    )
 
 
 def _lines_of(record: Record) -> int:
@@ -93,11 +116,13 @@ class _Page:
         return position < after if self._query.newest_first else position > after
 
 
-def _bounds(reader: LedgerReader, query: LedgerQuery, last_seq: int) -> tuple[int, int]:
+def _bounds(
+    reader: LedgerReader, query: LedgerQuery, first_seq: int, last_seq: int
+) -> tuple[int, int]:
     """Return the first and last seq that the page may contain."""
-    first, last = max(1, query.since_seq or 1), last_seq
+    first, last = max(first_seq, query.since_seq or 1), last_seq
     if query.since_us is not None:
-        first = max(first, _seq_at(reader, query.since_us, last_seq))
+        first = max(first, first_seq_at(reader, query.since_us, last_seq))
     if query.after is not None:
         if query.newest_first:
             last = min(last, query.after[0])
@@ -106,7 +131,7 @@ def _bounds(reader: LedgerReader, query: LedgerQuery, last_seq: int) -> tuple[in
     return first, last
 
 
-def _seq_at(reader: LedgerReader, time_us: int, last_seq: int) -> int:
+def first_seq_at(reader: LedgerReader, time_us: int, last_seq: int) -> int:
     """Find the first seq applied at or after `time_us` by bisection; time never decreases."""
     low, high = 1, last_seq + 1
     while low < high:

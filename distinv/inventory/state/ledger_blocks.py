@@ -127,6 +127,17 @@ class LedgerWriter:
             rows = self._write_blocks(rows)
         self._database.executemany("INSERT INTO ledger VALUES (?, ?, ?, ?)", rows)
 
+    def remove_until(self, seq: int) -> None:
+        """Delete the rows up to and including `seq`."""
+        execute = self._database.execute
+        execute("DELETE FROM ledger_blocks WHERE seq <= ?", (seq,))
+        execute("DELETE FROM ledger WHERE seq <= ?", (seq,))
+        self._tail_rows = self._block_rows
+        first = execute("SELECT seq, body FROM ledger_blocks ORDER BY seq LIMIT 1").fetchone()
+        if first is not None and (rows := _inflate(*first))[0][0] <= seq:
+            kept = _deflate([row for row in rows if row[0] > seq])
+            execute("REPLACE INTO ledger_blocks VALUES (?, ?)", (first[0], kept))
+
     def _is_full(self, rows: int, size: int) -> bool:
         return rows >= self._block_rows or size >= _BLOCK_BYTES
 

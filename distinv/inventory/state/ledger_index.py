@@ -152,6 +152,19 @@ class ReferenceIndex(HashIndex):
         self.parts = sorted({*self.parts, *parts})
         self._write_shard(shard, parts)
 
+    def delete_until(self, last: int, start: int, stop: int, slices: int) -> None:
+        """Delete the table's entries up to the seq `last` from a part of that seq's generation.
+
+        The hashes are divided into `slices` equal ranges. The part is from `start` to `stop`.
+        """
+        part, rows = last >> GENERATION_BITS, "FROM reference_index WHERE part = ?"
+        low, high = [each * (SHARDS << self._SHARD_SHIFT) // slices for each in (start, stop)]
+        self._database.execute(
+            f"DELETE {rows} AND hash >= ? AND hash < ? AND seq <= ?", (part, low, high, last)
+        )
+        if not self._database.execute(f"SELECT 1 {rows} LIMIT 1", (part,)).fetchone():
+            self.parts = [each for each in self.parts if each != part]
+
 
 class KeyIndex(HashIndex):
     """The index of idempotency keys, which is a log-structured merge tree (O'Neil et al., 1996).

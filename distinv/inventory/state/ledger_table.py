@@ -63,6 +63,7 @@ class LedgerTable:
         "_writer",
         "_written",
         "digest_change",
+        "horizon",
         "index",
         "new",
         "reader",
@@ -73,6 +74,7 @@ class LedgerTable:
         self._limits = limits
         after, seq = state.indexed_after, state.seq
         self.index = None if after is None else LedgerIndex(database, after)
+        self.horizon = state.horizon
         self.reader = LedgerReader(database)
         """Reader of the rows that have been written."""
         self._writer = LedgerWriter(database, 0 if after is None else limits.ledger_block_rows)
@@ -160,7 +162,11 @@ class LedgerTable:
     # --- reading ------------------------------------------------------------------------------
 
     def record(self, seq: int) -> Record | None:
-        """Return the record of the command at `seq`, or None if it is missing or was rejected."""
+        """Return the record of the command at `seq`, or None if it is missing, was rejected or is
+        archived.
+        """
+        if seq <= self.horizon.seq:
+            return None
         at = bisect_right(self.new, (seq, 0), key=_position_of) - 1
         if at >= 0 and _position_of(self.new[at]) == (seq, 0):
             _, _, time_us, actor, body = self.new[at]
@@ -184,7 +190,10 @@ class LedgerTable:
         return chain(older, self.index.references.oldest_first(reference, first, last))
 
     def checksum(self, position: HistoryPosition) -> int:
-        """Return the checksum of the last row at or before a position, or 0 if there is none."""
+        """Return the checksum of the last row at or before a position, or 0 if there is none.
+
+        The position must not be before the horizon.
+        """
         for lines in (self.new, self._written):
             if at := bisect_right(lines, position, key=_position_of):
                 return row_checksum(lines[at - 1][2], lines[at - 1][4])
@@ -196,7 +205,7 @@ class LedgerTable:
             position,
         )
         last = max([*commands, *expiries], default=None)
-        return 0 if last is None else row_checksum(*last[2:])
+        return self.horizon.checksum if last is None else row_checksum(*last[2:])
 
     def rows_after(self, position: HistoryPosition) -> Iterator[Line]:
         """Iterate over all rows after a position. The table must not change meanwhile."""
@@ -220,6 +229,14 @@ class LedgerTable:
         return merge(commands, expiries, key=_position_of)
 
     # --- writing ------------------------------------------------------------------------------
+
+    def remove(self, end: HistoryPosition, references: list[tuple[str, int]]) -> None:
+        """Delete the written rows up to `end`. `references` are their (reference, seq) pairs."""
+        self._writer.remove_until(end[0])
+        self._database.execute("DELETE FROM expiries WHERE (seq, number) <= (?, ?)", end)
+        self._database.executemany(
+            "DELETE FROM ledger_references WHERE reference = ? AND seq = ?", references
+        )
 
     def write(self) -> None:
         """Write the new rows in the open transaction."""

@@ -1,7 +1,7 @@
 """Tables of records with sequential ids: reservations and stocktakes.
 
 Open records are kept in memory because they can still change. A closed record stays in its table
-permanently, like a ledger row. Ids are assigned in order and never reused.
+until it is archived, like a ledger row. Ids are assigned in order and never reused.
 """
 
 from __future__ import annotations
@@ -14,11 +14,17 @@ import msgspec
 
 from distinv.errors import StorageError
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
+from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import contribution
+from distinv.inventory.state.horizon import NO_HORIZON
 
 R = TypeVar("R", ReservationRow, CountRow)
 
 _encode = msgspec.msgpack.Encoder().encode
+_MISSING = {
+    "reservations": (Reason.NO_RESERVATION, Reason.RESERVATION_ARCHIVED),
+    "counts": (Reason.NO_COUNT, Reason.COUNT_ARCHIVED),
+}
 
 
 class NumberedTable(Generic[R]):
@@ -32,6 +38,7 @@ class NumberedTable(Generic[R]):
         "_written",
         "changed",
         "digest_change",
+        "horizon",
         "last",
         "live",
     )
@@ -55,12 +62,22 @@ class NumberedTable(Generic[R]):
         (self.last,) = database.execute(f"SELECT coalesce(max(id), 0) FROM {name}").fetchone()
         """The last id that was assigned."""
         self._written: int = self.last
+        self.horizon = NO_HORIZON
 
     def get(self, number: int) -> R | None:
-        row = self.live.get(number) or self.changed.get(number)
+        """Return a row, or None if it does not exist or is archived."""
+        row = self.live.get(number)
         if row is not None or number > self.last:
             return row
-        return next(self.read("WHERE id = ?", number), None)
+        row = self.changed.get(number) or next(self.read("WHERE id = ?", number), None)
+        return None if row is None or self.horizon.covers(row) else row
+
+    def missing(self, number: int) -> tuple[Reason, *tuple[int, ...]]:
+        """Return the reason and its values for rejecting an id that `get` does not find."""
+        unknown, archived = _MISSING[self._name]
+        if self.horizon.seq and number <= self.last:
+            return archived, number, self.horizon.seq
+        return unknown, number
 
     def put(self, row: R) -> None:
         """Insert or replace a row."""
@@ -97,7 +114,10 @@ class NumberedTable(Generic[R]):
         self._written = self.last
 
     def read(self, where: str, *values: object) -> Iterator[R]:
-        """Yield the rows that match an SQL clause. Raises StorageError for a damaged row."""
+        """Yield the rows that match an SQL clause, including archived rows that are still stored.
+
+        Raises StorageError for a damaged row.
+        """
         rows = self._database.execute(f"SELECT id, body FROM {self._name} {where}", values)
         for number, body in rows:
             try:

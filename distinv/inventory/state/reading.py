@@ -14,9 +14,7 @@ from distinv.errors import (
     InvalidRequest,
     NotFound,
     StorageError,
-    UnknownCount,
     UnknownItem,
-    UnknownReservation,
     lost_seq,
 )
 from distinv.inventory.protocol.commands import parse_session_key
@@ -65,6 +63,7 @@ from distinv.inventory.protocol.queries import (
     Unknown,
     UnknownNamesQuery,
 )
+from distinv.inventory.protocol.rejections import error_of
 from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.keys import KeyTable
@@ -230,7 +229,7 @@ class Reader:
         if query.id is not None:
             row = rows.get(query.id)
             if row is None:
-                raise UnknownReservation(f"There is no reservation {query.id}.")
+                raise error_of(*rows.missing(query.id))
             return Reservations(self.seq, (row,))
         self._tables.write()
         numbers = None if query.reference is None else self._ids_for_reference(query.reference)
@@ -246,6 +245,7 @@ class Reader:
                 query.sku in (None, *skus)
                 and query.state in (None, row.state)
                 and query.reference in (None, row.reference)
+                and not rows.horizon.covers(row)
             ):
                 listed.append(row)
                 room_bytes -= 100 + sum(4 * len(sku) + 20 for sku in skus)
@@ -267,17 +267,26 @@ class Reader:
 
         Return None if there are too many matches. The caller then scans the table instead.
         """
-        candidates = self._tables.ledger.seqs_of_reference(reference, 1, self.seq)
+        ledger = self._tables.ledger
+        horizon = ledger.horizon
+        if horizon.removed < (horizon.seq, 0):
+            return None
+        candidates = ledger.seqs_of_reference(reference, horizon.seq + 1, self.seq)
         most = self._limits.page_scan_rows // 4  # Each candidate may need a block decompressed.
         seqs = list(islice(candidates, most + 1))
-        if len(seqs) > most:
+        # Reservations that were open at the horizon were created by commands that are archived.
+        older = self._tables.database.execute(
+            "SELECT id FROM reservations WHERE id <= ? LIMIT ?",
+            (horizon.last_reservation, most + 1),
+        ).fetchall()
+        if len(seqs) + len(older) > most:
             return None
-        return {
+        return {number for (number,) in older} | {
             effect.subject.id
             for seq in seqs
-            if (record := self._tables.ledger.record(seq)) is not None
+            if (record := ledger.record(seq)) is not None
             for effect in record.effects
-            if isinstance(effect.subject, ReservationRow)
+            if isinstance(effect.subject, ReservationRow) and not horizon.covers(effect.subject)
         }
 
     def _numbered(self, numbers: set[int], query: ReservationsQuery) -> Iterator[ReservationRow]:
@@ -294,13 +303,14 @@ class Reader:
         if query.id is not None:
             row = counts.get(query.id)
             if row is None:
-                raise UnknownCount(f"There is no stocktake {query.id}.")
+                raise error_of(*counts.missing(query.id))
             return Counts(self.seq, (row,))
         self._tables.write()
         found = counts.read("WHERE id > ? ORDER BY id LIMIT ?", query.after or 0, query.limit + 1)
         rows = tuple(msgspec.structs.replace(row, lines=()) for row in found)
         listed = rows[: query.limit]
-        return Counts(self.seq, listed, listed[-1].id if len(rows) > query.limit else None)
+        remaining = tuple(row for row in listed if not counts.horizon.covers(row))
+        return Counts(self.seq, remaining, listed[-1].id if len(rows) > query.limit else None)
 
     def low_stock(self, query: LowStockQuery) -> LowStocks:
         self._tables.write()
@@ -327,12 +337,17 @@ class Reader:
         """
         ledger = self._tables.ledger
         end = ledger.end(self.seq)
-        oldest = count_back(self.skips, self.seq, self._limits.watch_commands)
+        archived_to = ledger.horizon.seq
+        oldest = max(archived_to, count_back(self.skips, self.seq, self._limits.watch_commands))
         after = query.after if query.after is not None else end
         if is_lost(self.skips, after[0]):
             # Protocol 2 clients cannot see `lost`, but they stop when their position is before
             # `oldest`.
             return History(self.seq, self.cluster, max(self.seq, after[0] + 1), end, (), lost=True)
+        if archived_to and after < (archived_to, 0):
+            # The extra seq stops protocol 2 clients in the middle of the last archived row.
+            oldest = max(oldest, archived_to + 1)
+            return History(self.seq, self.cluster, oldest, end, (), archived_to=archived_to)
         rows: list[HistoryRow] = []
         room_bytes = self._limits.page_bytes
         if after < end:

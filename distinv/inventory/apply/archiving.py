@@ -1,0 +1,161 @@
+"""The `Archive` operation, and the gradual removal of the history that it has archived.
+
+The operation only moves the horizon. Later log entries remove the rows, one step at a time. On an
+idle cluster, the leader appends empty entries for this, as it does when reservations expire. The
+invariants are in `state.horizon`.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from distinv.config import MILLISECOND
+from distinv.inventory.apply.transaction import OperationRejected, Transaction, applies
+from distinv.inventory.database.replay import Reversal, Row, StoredReplay
+from distinv.inventory.database.schema import OPENING_TABLE
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import Kind, Record, decode_effects, fingerprint
+from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
+from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
+from distinv.inventory.state.horizon import NEVER, SWEEP_SLICES, Horizon
+from distinv.inventory.state.ledger_index import references_of
+from distinv.inventory.state.ledger_table import HistoryPosition
+from distinv.inventory.state.tables import Tables
+from distinv.model import datetime_of
+
+_PAUSE_US = 40 * MILLISECOND
+"""Log time between two steps, which leaves most of the processor to other commands."""
+_SWEEP_SEQS = 1 << 20
+"""The reference index is swept after each range of this many seqs, and at the horizon.
+
+This equals the size of a generation, but is part of the protocol, which the index is not.
+"""
+_INDEX_ROWS_PER_LINE = 16
+"""Number of index rows that cost about as much to remove as one ledger line."""
+
+
+@applies(Archive)
+def _archive(transaction: Transaction, operation: Archive) -> None:
+    tables = transaction.tables
+    before = tables.ledger.horizon
+    if operation.seq > before.seq:  # Otherwise this history has already been archived.
+        record = tables.ledger.record(operation.seq)
+        if (
+            record is None
+            or fingerprint(record) != operation.fingerprint
+            or operation.after_seq > before.seq
+        ):
+            raise OperationRejected(Reason.OTHER_HISTORY, operation.seq)
+        _check_keys_expired(transaction, record)
+        horizon = replace(
+            before,
+            seq=record.seq,
+            time_us=record.time_us,
+            checksum=tables.ledger.checksum((record.seq, 0)),
+            step_lines=operation.step_lines,
+            due_us=min(before.due_us, transaction.time_us + _PAUSE_US),
+        )
+        transaction.add_undo(use_horizon, tables, before)
+        use_horizon(tables, horizon)
+    transaction.record(operation.kind, operation.about)
+
+
+def _check_keys_expired(transaction: Transaction, record: Record) -> None:
+    """Reject the command unless every key that was used up to `record` has expired."""
+    # A key from before the log's first timestamp is newer than its ledger row.
+    key = transaction.tables.database.execute(
+        "SELECT time_us FROM keys WHERE seq <= ? ORDER BY seq DESC LIMIT 1", (record.seq,)
+    ).fetchone()
+    latest_us = transaction.time_us - transaction.limits.keys_kept_us
+    if record.time_us > latest_us or (key is not None and key[0] > latest_us):
+        latest = datetime_of(max(0, latest_us)).isoformat(timespec="seconds")
+        raise OperationRejected(Reason.TOO_RECENT, latest)
+
+
+def use_horizon(tables: Tables, horizon: Horizon) -> None:
+    """Make the tables treat everything up to `horizon` as archived."""
+    reservations, counts = tables.reservations.rows, tables.counts
+    tables.ledger.horizon = reservations.horizon = counts.horizon = horizon
+    reservations.last = max(reservations.last, horizon.last_reservation)
+    counts.last = max(counts.last, horizon.last_count)
+
+
+def remove_archived(tables: Tables, seq: int, time_us: int) -> None:
+    """Take the next step of the removal. `seq` is the seq of the last command."""
+    tables.begin()
+    tables.write()
+    horizon = tables.ledger.horizon
+    horizon = _sweep(tables, horizon, seq) if horizon.unswept else _remove_rows(tables, horizon)
+    is_done = horizon.removed == (horizon.seq, 0) and not horizon.unswept
+    use_horizon(tables, replace(horizon, due_us=NEVER if is_done else time_us + _PAUSE_US))
+
+
+def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
+    """Add the oldest rows to the opening balances, and delete them and what they finished."""
+    if not horizon.has_opening:
+        tables.database.execute(OPENING_TABLE)
+    records, removed, needs_sweep = _next_rows(tables, horizon)
+    replay = StoredReplay(tables.database, horizon)
+    for record in records:
+        # Inconsistencies are not reported here. They remain in the balances for `verify` to find.
+        for found in replay.add(record):
+            if not isinstance(found, str):
+                _delete(tables, found)
+    replay.write()
+    references = [(text, record.seq) for record in records for text in references_of(record)]
+    tables.ledger.remove(removed, references)
+    return replace(
+        horizon,
+        removed=removed,
+        unswept=SWEEP_SLICES if needs_sweep else 0,
+        last_reservation=replay.last_ids[ReservationRow],
+        last_count=replay.last_ids[CountRow],
+    )
+
+
+def _next_rows(tables: Tables, horizon: Horizon) -> tuple[list[Record], HistoryPosition, bool]:
+    """Return the records of one step, their end, and whether the index must be swept next."""
+    records: list[Record] = []
+    end, room = horizon.removed, horizon.step_lines
+    for seq, number, time_us, actor, body in tables.ledger.rows_after(end):
+        if (seq, number) > (horizon.seq, 0):
+            break
+        if records and seq // _SWEEP_SEQS != end[0] // _SWEEP_SEQS:
+            return records, end, True
+        if room <= 0:
+            return records, end, False
+        records.append(Record(seq, time_us, actor, decode_effects(seq, body)))
+        end = seq, number
+        room -= _lines_of(records[-1])
+    return records, (horizon.seq, 0), True
+
+
+def _lines_of(record: Record) -> int:
+    # Keys do not count, because servers that were upgraded from schema 2 disagree about them.
+    effects = [effect for effect in record.effects if effect.kind != Kind.KEY]
+    return sum([1 + len(each.lines) + len(getattr(each.subject, "lines", ())) for each in effects])
+
+
+def _delete(tables: Tables, row: Row) -> None:
+    if isinstance(row, Reversal):
+        table, column, key = "reversals", "seq", row.seq
+    else:
+        table = "counts" if isinstance(row, CountRow) else "reservations"
+        column, key = "id", row.id
+    rows = f"FROM {table} WHERE {column} = ?"
+    for stored in tables.database.execute(f"SELECT * {rows}", (key,)).fetchall():
+        tables.digest_sum = (tables.digest_sum - contribution(table, *stored)) % DIGEST_MODULUS
+    tables.database.execute(f"DELETE {rows}", (key,))
+
+
+def _sweep(tables: Tables, horizon: Horizon, seq: int) -> Horizon:
+    """Delete some of the reference index's entries for the rows that were removed last."""
+    last = horizon.removed[0]
+    seqs = min(_SWEEP_SEQS, seq + 1 - last // _SWEEP_SEQS * _SWEEP_SEQS)
+    slices = max(1, SWEEP_SLICES * horizon.step_lines * _INDEX_ROWS_PER_LINE // seqs)
+    unswept = max(0, horizon.unswept - slices)
+    index = tables.ledger.index
+    assert index is not None, "only protocol 3 can archive"
+    index.references.delete_until(last, unswept, horizon.unswept, SWEEP_SLICES)
+    return replace(horizon, unswept=unswept)
