@@ -29,13 +29,18 @@ _WHOLE = re.compile(r"[+-]?[0-9]{1,99}")
 
 
 def add_command(
-    commands: Commands, name: str, run: Callable[[argparse.Namespace], int], text: str
+    commands: Commands,
+    name: str,
+    run: Callable[[argparse.Namespace], int],
+    text: str,
+    *,
+    needs_cluster: bool = True,
 ) -> argparse.ArgumentParser:
     """Add an inventory command with the client options. `text` is its one-line help."""
     parser: argparse.ArgumentParser = commands.add_parser(
         name, help=text, description=text[:1].upper() + text[1:] + "."
     )
-    add_client(parser)
+    add_client(parser, required=needs_cluster)
     add_partitions(parser)
     parser.set_defaults(run=run)
     return parser

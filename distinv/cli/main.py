@@ -17,6 +17,7 @@ from io import TextIOWrapper
 from typing import Any, NoReturn
 
 from distinv.cli import (
+    archive,
     completion,
     counts,
     credentials,
@@ -51,7 +52,7 @@ from distinv.errors import (
 )
 
 _COMMANDS = (
-    *(serve, web, status, top, doctor, members, recovery),
+    *(serve, web, status, top, doctor, members, recovery, archive),
     *(stock, reservations, counts, thresholds, watch, files, verify),
     *(keys, credentials, plugins, completion, simulate, torture, demo),
 )
@@ -68,7 +69,7 @@ _GROUPS = {
     "control access": ("keygen", "key", "credential", "revoke", "whoami"),
     "maintain and recover a cluster": (
         *("promote", "remove", "leave", "hand-over"),
-        *("backup", "restore", "recover", "verify"),
+        *("backup", "restore", "recover", "verify", "archive"),
     ),
     "demos, testing and setup": ("demo", "simulate", "torture", "plugins", "completion"),
 }

@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 from distinv.errors import ConfigError, OutcomeUnknown
@@ -125,7 +126,7 @@ def add_partitions(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _user() -> str | None:
+def login_name() -> str | None:
     try:
         return getpass.getuser()
     except (KeyError, OSError, ImportError):  # The user in a container may have no name.
@@ -161,6 +162,28 @@ probability = checked_type(
     "a probability of at least 0 and below 1", float, lambda share: 0 <= share < 1
 )
 positive = checked_type("a number above 0 and below 1000000", float, lambda each: 0 < each < 1e6)
+
+
+def utf8_path(text: str) -> Path:
+    try:
+        text.encode()
+    except UnicodeError:
+        raise argparse.ArgumentTypeError("the path is not valid UTF-8") from None
+    return Path(text)
+
+
+def reads_file(options: argparse.Namespace, path: Path | None, option: str) -> bool:
+    """Return whether to use the local `path` that `option` gave, rather than a cluster.
+
+    The path overrides a cluster name from the environment. Raises ConfigError if the command line
+    has both or neither.
+    """
+    if path is None and options.cluster is not None:
+        return False
+    if path is None or options.cluster != os.environ.get(CLUSTER_VARIABLE):
+        raise ConfigError(f"exactly one of --cluster NAME and {option} is required")
+    return True
+
 
 _SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
@@ -316,7 +339,7 @@ def make_client(
 
     return InventoryClient(
         cluster or options.cluster,
-        name=options.actor or (None if isinstance(key, Credential) else _user()),
+        name=options.actor or (None if isinstance(key, Credential) else login_name()),
         key=key,
         insecure=options.insecure,
         servers=servers_of(options),

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from distinv.cli.options import (
-    CLUSTER_VARIABLE,
     Commands,
     add_client,
     add_json,
+    reads_file,
     run_on,
+    utf8_path,
     with_client,
 )
 from distinv.cli.output import say, show_lines
@@ -55,7 +54,10 @@ def add_to(commands: Commands) -> None:
         "server on this machine; the file contains every command that this server has applied.",
     )
     backup.add_argument(
-        "--data", metavar="DIR", type=_path, help="a server's data directory, instead of --cluster"
+        "--data",
+        metavar="DIR",
+        type=utf8_path,
+        help="a server's data directory, instead of --cluster",
     )
     add_client(backup, required=False)
     backup.set_defaults(run=_back_up)
@@ -71,8 +73,8 @@ def add_to(commands: Commands) -> None:
         data="data directory to create; it must be empty if it exists",
         run=_restore,
     )
-    backup.add_argument("file", metavar="FILE", type=_path, help="backup file to create")
-    restore.add_argument("file", metavar="FILE", type=_path, help="backup file to restore")
+    backup.add_argument("file", metavar="FILE", type=utf8_path, help="backup file to create")
+    restore.add_argument("file", metavar="FILE", type=utf8_path, help="backup file to restore")
     restore.add_argument(
         "--log", metavar="URL", help="restore to a new shared log instead of --data"
     )
@@ -125,30 +127,20 @@ def _add(
 ) -> argparse.ArgumentParser:
     parser = commands.add_parser(name, help=text, description=description)
     parser.add_argument(
-        "--data", metavar="DIR", type=_path, required=run is not _restore, help=data
+        "--data", metavar="DIR", type=utf8_path, required=run is not _restore, help=data
     )
     add_json(parser)
     parser.set_defaults(run=run)
     return parser
 
 
-def _path(text: str) -> Path:
-    try:
-        text.encode()
-    except UnicodeError:
-        raise argparse.ArgumentTypeError("the path is not valid UTF-8") from None
-    return Path(text)
-
-
 def _back_up(options: argparse.Namespace) -> int:
     from distinv.runtime.backup import back_up
     from distinv.runtime.download import download_backup
 
-    if options.data is None and options.cluster is not None:
+    if not reads_file(options, options.data, "--data DIR"):
         download = partial(download_backup, path=options.file)
         return _run(options, lambda: with_client(options, download), "backed up")
-    if options.data is None or options.cluster != os.environ.get(CLUSTER_VARIABLE):
-        raise ConfigError("exactly one of --cluster NAME and --data DIR is required")
     return _run(options, lambda: back_up(options.data, options.file), "backed up")
 
 

@@ -21,13 +21,21 @@ from distinv.cli.inventory import (
     show,
     show_receipt,
 )
-from distinv.cli.options import Commands, count, whole, with_client, with_partitions
+from distinv.cli.options import (
+    Commands,
+    count,
+    reads_file,
+    utf8_path,
+    whole,
+    with_client,
+    with_partitions,
+)
 from distinv.cli.output import say, show_lines
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
-    from distinv.model import Item, Location, Receipt
+    from distinv.model import Cursor, Item, LedgerEntry, Location, Page, Receipt
 
 _ITEM_COLUMNS = ("sku", "name", "unit", "scale", "discontinued", "version")
 _LEDGER_COLUMNS = (
@@ -132,7 +140,14 @@ def _add_queries(commands: Commands) -> None:
     )
     add_limit(levels)
     add_local(levels)
-    ledger = add_command(commands, "ledger", _ledger, "show the history of stock movements")
+    ledger = add_command(
+        commands, "ledger", _ledger, "show the history of stock movements", needs_cluster=False
+    )
+    ledger.add_argument(
+        "--file",
+        type=utf8_path,
+        help="read an archive, a backup or the file of an InventoryStore, instead of --cluster",
+    )
     ledger.add_argument("--sku", help="filter by SKU")
     ledger.add_argument("--location", help="filter by location")
     ledger.add_argument("--reference", help="filter by order, invoice or other document")
@@ -306,19 +321,29 @@ def _levels(options: argparse.Namespace) -> int:
 
 
 def _ledger(options: argparse.Namespace) -> int:
-    rows, seq = read_pages(
-        options,
-        lambda client, after, limit: client.ledger(
-            sku=options.sku,
-            location=options.location,
-            reference=options.reference,
-            since=options.since,
-            newest_first=options.newest_first,
-            after=after,
-            limit=limit,
-            **read_options_of(options),
-        ),
-    )
+    names = ("sku", "location", "reference", "since", "newest_first")
+    filters = {name: getattr(options, name) for name in names} | read_options_of(options)
+    archived_to = 0
+
+    async def read(client: InventoryClient, after: Cursor | None, limit: int) -> Page[LedgerEntry]:
+        nonlocal archived_to
+        page = await client.ledger(after=after, limit=limit, **filters)
+        archived_to = page.archived_to
+        return page
+
+    if reads_file(options, options.file, "--file FILE"):
+        from distinv.runtime.ledger_archive import read_ledger
+
+        page = read_ledger(options.file, options.limit, **filters)
+        rows, seq, archived_to = list(page), page.as_of, page.archived_to
+    else:
+        rows, seq = read_pages(options, read)
+    if archived_to:
+        say(
+            f"distinv: the entries up to seq {archived_to} have been archived; read their archive "
+            "with --file",
+            to=sys.stderr,
+        )
     return show(options, {"ledger": rows, "as_of": seq}, _LEDGER_COLUMNS, rows)
 
 

@@ -8,7 +8,7 @@ RIGHTS: dict[str, str] = {
     "receive": "receive goods and transfer them between locations",
     "count": "adjust and set stock, run stocktakes, and reverse commands",
     "catalogue": "change items, locations and reorder points",
-    "operate": "change the voters and the leader, and revoke credentials",
+    "operate": "change the voters and the leader, revoke credentials, back up and archive",
 }
 """Description of each right. Only append to this: credentials store rights by position."""
 SETS: dict[str, tuple[str, ...]] = {

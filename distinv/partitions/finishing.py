@@ -8,7 +8,7 @@ references point to the primary.
 
 1. The primary's final state is the only decision. The order is sold if the primary is fulfilled,
    and not sold if it is released or expires. A reservation ends exactly once, as ordered by one
-   log, and its final state is kept forever.
+   log, and its final state is kept until an operator archives it.
 2. The primary is fulfilled only by a caller that has seen every secondary committed. A committed
    reservation does not expire, and fulfilling it cannot fail for lack of stock.
 3. A secondary is fulfilled or released only after the primary has ended, and with the same outcome.
@@ -274,7 +274,8 @@ async def _record(requests: Requests, number: int, seq: int) -> Record:
 def lost_reservation(attempt: Attempt, number: int) -> StorageError:
     return StorageError(
         f"partition {number} no longer has its reservation for {attempt.reference}. Either the "
-        "partition was restored from a backup, or the reservation was released manually. "
+        "partition was restored from a backup, or the reservation was archived or released "
+        "manually. "
         "Compare the ledgers of the partitions. Then fulfill or release each reservation that "
         "has this reference."
     )

@@ -1,0 +1,238 @@
+"""Move old history into a file, and read that file. For data of dissolved clusters, see `archive`.
+
+An archive file is a complete copy of the store, so `verify` and `restore` accept it too.
+
+Invariant: the `Archive` command is sent only after a verified file that contains the history is
+durable under its final name. Before that, a crash changes nothing. After that, a second run finds
+the file, verifies it again and repeats the command, which is harmless.
+"""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from datetime import datetime
+from pathlib import Path
+from time import sleep
+from typing import Any
+
+import msgspec
+from attrs import frozen
+from msgspec.structs import replace
+
+from distinv._util.progress import report
+from distinv._util.scratch import scratch_dir
+from distinv.api import query_builders
+from distinv.api.arguments import time_us_of
+from distinv.api.backend import Backend, backend_of
+from distinv.api.binding import run_now
+from distinv.api.calls import Call
+from distinv.api.store import InventoryStore
+from distinv.api.values import receipt_of
+from distinv.client.client import InventoryClient
+from distinv.entry import NO_BALLOT
+from distinv.errors import ConfigError, Rejected, StorageError
+from distinv.inventory.database.file import sync_directory, sync_file
+from distinv.inventory.database.schema import (
+    EMPTY_STATE,
+    StoreState,
+    check_copy,
+    open_second,
+    read_state,
+)
+from distinv.inventory.database.snapshot import copy_store
+from distinv.inventory.protocol.commands import Archive, Metadata
+from distinv.inventory.protocol.history import Record, fingerprint
+from distinv.inventory.protocol.queries import LedgerQuery
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.state.horizon import NEVER
+from distinv.inventory.state.ledger import first_seq_at, ledger_page
+from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
+from distinv.inventory.state.tables import Tables
+from distinv.model import LedgerEntry, Page
+from distinv.runtime.backup import check_target, publish
+from distinv.runtime.download import download_backup
+from distinv.runtime.restore import first_problem, read_with, reporting_os_errors
+from distinv.wire.shared_limits import with_shared_limits
+
+_POLL_S = 0.01
+
+
+@frozen
+class Archived:
+    """The history that a file has taken over."""
+
+    path: Path
+    seq: int
+    """Seq of the last archived command."""
+    time_us: int
+    """Time of that command, in microseconds since 1970."""
+
+
+async def archive_cluster(
+    client: InventoryClient, before: int | datetime, path: Path
+) -> Archived | None:
+    """Save a cluster's history to `path`, and remove the part before a seq or time.
+
+    This needs the right `operate`. The servers free the space in the background. Returns None, and
+    writes no file, if there is nothing to archive.
+
+    Raises:
+        ConfigError: `path` exists, and is not from an earlier attempt at the same archive.
+        Rejected: The history is too recent, or is not the one in the file.
+        StorageError: The file cannot be written, or is damaged.
+    """
+    return await _archive(
+        backend_of(client), lambda copy: download_backup(client, copy), before, path
+    )
+
+
+def archive_store(
+    store: Path, before: int | datetime, path: Path, *, name: str = ""
+) -> Archived | None:
+    """Like `archive_cluster`, but for the file of an `InventoryStore` that is not in use.
+
+    This function returns once the rows have been removed. `name` is the actor in the ledger.
+    """
+
+    async def save(copy: Path) -> None:
+        copy_store(store, copy)
+        _verify(copy, store)
+
+    state = _state_of(store)
+    if state.ballot != NO_BALLOT or state.archived_before is not None:
+        raise ConfigError(
+            f"{store} is a server's store, a backup or an archive, and must not be changed; to "
+            "archive a cluster's history, use --cluster"
+        )
+    with InventoryStore(
+        store, name=name, limits=with_shared_limits(LIMITS, state.limits)
+    ) as opened:
+        archived = run_now(_archive(backend_of(opened), save, before, path))
+        start = opened.machine.horizon.removed[0]
+        while (horizon := opened.machine.horizon).due_us != NEVER:
+            report("removing the history", horizon.removed[0] - start, horizon.seq - start)
+            sleep(_POLL_S)
+            opened.list_locations()  # Any call takes the steps that are due.
+    return archived
+
+
+async def _archive(
+    backend: Backend,
+    save: Callable[[Path], Awaitable[object]],
+    before: int | datetime,
+    path: Path,
+) -> Archived | None:
+    """`save` must write a verified copy of the store to the path that it is given."""
+    with reporting_os_errors(path):
+        if os.path.lexists(path):
+            last = await backend.run_blocking(lambda: _resume(path, before))
+        else:
+            with scratch_dir(check_target(path)) as folder:
+                copy = folder / "archive"
+                await save(copy)
+                if (found := _last_before(copy, before)) is None:
+                    return None
+                await backend.run_blocking(lambda: _mark_as_archive(copy, before))
+                publish(copy, path)
+                last = found
+    note = f"up to seq {last.seq}, in {path.name!a}"[: LIMITS.note_chars]
+    operation = Archive(
+        last.seq, fingerprint(last), _state_of(path).horizon.seq, about=Metadata(note=note)
+    )
+    try:
+        await backend.send(Call((operation,), None, receipt_of), None)
+    except Rejected as error:
+        raise Rejected(
+            f"{error} Nothing was removed, and {path} was kept.", seq=error.seq
+        ) from None
+    return Archived(path, last.seq, last.time_us)
+
+
+def _resume(path: Path, before: int | datetime) -> Record:
+    """Check that the existing file `path` can be the archive, and return its last old record."""
+    taken = f"{path} already exists and {{}}; choose another file name"
+    try:
+        state = _state_of(path)
+    except (ConfigError, StorageError):
+        state = EMPTY_STATE
+    if state.archived_before is None:
+        raise ConfigError(taken.format("is not an archive"))
+    end = state.time_us if isinstance(before, datetime) else state.seq + 1
+    is_complete = _number_of(before) <= end or _number_of(before) == state.archived_before
+    if not is_complete or (last := _last_before(path, before)) is None:
+        raise ConfigError(taken.format("holds another part of the history"))
+    _verify(path, path)
+    sync_file(path)
+    sync_directory(path.absolute().parent)
+    return last
+
+
+def _number_of(before: int | datetime) -> int:
+    return time_us_of(before) if isinstance(before, datetime) else min(before, LAST_SEQ)
+
+
+def _last_before(path: Path, before: int | datetime) -> Record | None:
+    """Return the last command before a seq or time, unless it was archived earlier."""
+
+    def find(database: sqlite3.Connection) -> Record | None:
+        state, ledger = read_state(database), LedgerReader(database)
+        if isinstance(before, datetime):
+            end = first_seq_at(ledger, time_us_of(before), state.seq)
+        else:
+            end = min(before, state.seq + 1)
+        return state.horizon.remaining(ledger.last_record(end - 1))
+
+    return read_with(path, find)
+
+
+def _state_of(path: Path) -> StoreState:
+    if not path.is_file():
+        raise ConfigError(f"the file {path} does not exist")
+    return read_with(path, read_state)
+
+
+def _verify(path: Path, origin: Path) -> None:
+    report("checking the file")
+    read_with(path, lambda database: check_copy(database, str(origin)))
+    if (problem := read_with(path, first_problem)) is not None:
+        raise StorageError(f"{origin} is damaged ({problem}), so no history was removed")
+
+
+def _mark_as_archive(copy: Path, before: int | datetime) -> None:
+    """Mark and sync the file. A live store or a rotating backup must never pass for an archive."""
+    try:
+        with closing(open_second(str(copy))) as database:
+            state = replace(read_state(database), archived_before=_number_of(before))
+            database.execute("REPLACE INTO state VALUES (1, ?)", (msgspec.msgpack.encode(state),))
+            database.execute("PRAGMA journal_mode = DELETE")  # The data must not stay in a log.
+    except sqlite3.Error as error:
+        raise StorageError(f"the archive cannot be written: {error}") from error
+    report("writing to disk")
+    sync_file(copy)
+
+
+def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
+    """Read up to `limit` ledger entries (all if 0) from an archive, a backup or a store's file.
+
+    `filters` are those of `ledger`. The file is not changed. Raises ConfigError, InvalidRequest or
+    StorageError.
+    """
+
+    def read(database: sqlite3.Connection) -> Page[LedgerEntry]:
+        state = read_state(database)
+        tables = Tables(database, LIMITS, state)
+        entries: list[LedgerEntry] = []
+        after = None
+        while True:
+            prepared = query_builders.ledger(after=after, limit=LIMITS.page_rows, **filters)
+            assert isinstance(prepared.query, LedgerQuery)
+            page = prepared.read(ledger_page(tables, prepared.query, state.seq, LIMITS))
+            entries += page
+            if (after := page.next) is None or 0 < limit <= len(entries):
+                return Page(tuple(entries[: limit or None]), None, state.seq, page.archived_to)
+
+    _state_of(path)
+    return read_with(path, read)
