@@ -131,6 +131,11 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "server/test_client_handler.py::test_follower_relays_the_leaders_rejection",
         "bug passed-on-and-denied",
     ),
+    "an outcome depends on old rows that a server has not deleted yet": (
+        "inventory/test_archiving.py::test_archived_things_are_gone_before_their_rows_are",
+        "bug archived-but-visible",
+        "bug keys-never-expire",
+    ),
     'the retry limit hits and the caller is told "failed"': (
         "client/test_client_outcome.py::test_unanswered_attempts_are_limited",
         "client/test_client_outcome.py::test_one_unanswered_attempt_makes_the_outcome_unknown",

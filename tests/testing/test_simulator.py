@@ -72,6 +72,10 @@ TARGETED_PLANS = {
         Clog(550 * MS, "leader", "client-0", 1_500 * MS), servers=1, duration_us=1_200 * MS
     ),
     "expired-by-own-clock": calm_plan(skew_us=1_000 * MS, think_us=10 * MS, duration_us=600 * MS),
+    **dict.fromkeys(
+        ("archived-but-visible", "keys-never-expire"),
+        calm_plan(servers=1, archiving=True, think_us=10 * MS, duration_us=800 * MS),
+    ),
 }
 """For each injected bug, a plan that exposes it for at least half of all seeds."""
 

@@ -19,9 +19,11 @@ from distinv.config import Limits
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import EPOCH, Line
+from distinv.testing.reference.archiving import ARCHIVE, archive_call
 from distinv.testing.reference.operations import (
     COMMANDS,
     QUERIES,
+    Definition,
     Draw,
     Rejection,
     Row,
@@ -101,6 +103,9 @@ class ReferenceModel:
         state = self.state.copy()
         self.state.seq = state.seq = max(state.seq, state.last_ids.get("seq", 0)) + 1
         state.actor, effects = actor, state.effects
+        effects.time_us = state.time_us
+        if operations[0][0] == "archive":
+            state.key_seqs = [use[2].receipt["seq"] for use in self._keys.values()]
         try:
             self._check_key(key)
             value = _run(state, operations)
@@ -148,7 +153,7 @@ class ReferenceModel:
         value = receipt if first.value is first.receipt else first.value
         for table, row in first.subjects:
             if row is first.value and "id" in row:
-                value = getattr(self.state, table)[row["id"]]
+                value = getattr(self.state, table).get(row["id"], row)
         return Result(receipt, value, first.subjects)
 
     def example(
@@ -255,12 +260,16 @@ def _shared(rows: Sequence[Row], name: str, otherwise: Any) -> Any:
     return rows[0][name] if all(row[name] == rows[0][name] for row in rows) else otherwise
 
 
+def _definition(name: str) -> Definition:
+    return ARCHIVE if name == "archive" else COMMANDS[name]
+
+
 def _split(name: str, arguments: Row) -> tuple[Row, Row]:
     """Split the arguments into options that all commands share and arguments specific to this one.
 
     The command's kind is added to the shared options.
     """
-    definition = COMMANDS[name]
+    definition = _definition(name)
     options = {each: arguments.get(each) or definition.implied.get(each) for each in OPTIONS}
     own = {each: value for each, value in arguments.items() if each not in OPTIONS}
     return options | {"kind": definition.run.__name__}, own
@@ -271,10 +280,10 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
     value = None
     for name, arguments in operations:
         about, own = _split(name, arguments)
-        about["reason"] = about["reason"] or COMMANDS[name].reason
+        about["reason"] = about["reason"] or _definition(name).reason
         about["occurred_at"] = plain(about["occurred_at"])
         state.effects.operations.append(about)
-        value = COMMANDS[name].run(state, **own)
+        value = _definition(name).run(state, **own)
     return value
 
 
@@ -300,6 +309,8 @@ def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call
     if len(operations) > 1:
         return calls.execute([build([each]) for each in operations], idempotency_key=key)
     ((name, arguments),) = operations
+    if name == "archive":
+        return archive_call(**arguments)
     call: calls.Call[Any] = getattr(calls, name)(**arguments, idempotency_key=key)
     return call
 

@@ -67,6 +67,7 @@ class Effects:
     """Changed rows other than stock levels, as (table name, row) pairs. Watches report these rows
     too.
     """
+    time_us: int = 0
 
 
 @define(slots=False)
@@ -108,6 +109,9 @@ class State:
     `copy` does not copy this dictionary. Sharing it is safe, because the model adds a command's
     effects only after the command has succeeded.
     """
+    archived_to: int = 0
+    key_seqs: Sequence[int] = ()
+    """The seqs of the commands whose idempotency keys have not expired."""
     effects: Effects = Factory(Effects)
 
     def copy(self) -> State:

@@ -75,7 +75,10 @@ class SimClient(Process):
         """The submission number of the latest command that has received a response."""
         self._keys = 0
         self._workload = Workload(
-            self._random, world.history, any_command=world.seed >= LATER_SEEDS
+            self._random,
+            world.history,
+            any_command=world.seed >= LATER_SEEDS,
+            archiving=world.plan.archiving,
         )
         self._watch = SimWatch(self.name, world.history, self._random) if not number else None
         """The client's watch, or None. To limit traffic, only client 0 runs a watch."""
@@ -153,7 +156,8 @@ class SimClient(Process):
         random = Random(f"credential {self.who} {world.seed}")
         if self.key is None or random.random() < 0.4:
             return self.key
-        return make_credential(self.key, make_claims(self.who, "office"), random.randbytes(12))
+        rights = ["office", "operate"] if world.plan.archiving else ["office"]
+        return make_credential(self.key, make_claims(self.who, rights), random.randbytes(12))
 
     def crash(self) -> None:
         """Crash the client. After a restart it resends its commands that have idempotency keys."""
@@ -186,7 +190,10 @@ class SimClient(Process):
 
     def _draw_keyed(self) -> WorkloadCommand:
         self._keys += 1
-        order = self._workload.keyed(f"{self.name}-key-{self._keys}")
+        number = self._keys
+        if self.world.plan.archiving and self._random.random() < 0.4:
+            number = self._random.randint(1, number)  # This key may have expired, or may not.
+        order = self._workload.keyed(f"{self.name}-key-{number}")
         self._resend = [*self._resend[-2:], order]
         return order
 
@@ -244,7 +251,7 @@ class SimClient(Process):
     def _draw_query(self) -> tuple[LevelKey | int, PreparedQuery[object]]:
         random = self._random
         if random.random() < 0.3:
-            number = random.randrange(len(self.world.history.model.state.reservations) + 1) + 1
+            number = random.randrange(self.world.history.model.issued("reservations") + 1) + 1
             return number, query_builders.get_reservation(number)
         level = random.choice(SKUS), random.choice(LOCATIONS)
         return level, query_builders.level(*level)

@@ -26,6 +26,8 @@ from distinv.core.reconfiguration import Reconfiguration
 from distinv.core.sessions import Admission, SessionTable
 from distinv.entry import NO_BALLOT, Entry, NodeId
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.state.horizon import Horizon
+from distinv.inventory.state.keys import KeyTable
 from distinv.server.client_handler import ClientHandler
 from distinv.server.duplicate_identity import DuplicateIdentity
 from distinv.server.engine import Engine
@@ -211,6 +213,16 @@ def forwarded_but_rejected() -> AbstractContextManager[None]:
     return _replaced(ClientHandler, "_try_forward", passes_on)
 
 
+def archived_but_visible() -> AbstractContextManager[None]:
+    """An archived reservation or stocktake can be used until its row has been removed."""
+    return _replaced(Horizon, "covers", lambda horizon, row: False)
+
+
+def keys_never_expire() -> AbstractContextManager[None]:
+    """A server replays an idempotency key after it has expired."""
+    return _replaced(KeyTable, "_is_due", lambda keys, time_us, now_us: False)
+
+
 CANARY = "minority-decides"
 
 
@@ -261,6 +273,8 @@ INJECTED_BUGS: dict[str, Bug] = {
     "clock-believed": clock_believed,
     "twin-believed-alone": identity_check_ignored,
     "passed-on-and-denied": forwarded_but_rejected,
+    "archived-but-visible": archived_but_visible,
+    "keys-never-expire": keys_never_expire,
     **SHARED_LOG_BUGS,
 }
 

@@ -7,6 +7,7 @@ protocol version, and the position of each change in the history.
 from __future__ import annotations
 
 from bisect import bisect
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any, TypeAlias
 
@@ -67,12 +68,17 @@ class LogModel(ReferenceModel):
         """Results by session and command number. A cancelled command has the result None."""
         self._nonces: dict[int, int] = {}
         self._revoked: list[str] = []
+        self._archived: Counter[str] = Counter()
         self._steps: dict[LevelKey | int, list[tuple[HistoryPosition, Any]]] = {}
         """Successive values of each level or reservation, each with its history position."""
 
     @property
     def seq(self) -> int:
         return self.position[0]
+
+    def issued(self, table: str) -> int:
+        """Return the number of reservations or stocktakes, including the archived ones."""
+        return len(getattr(self.state, table)) + self._archived[table]
 
     def apply(self, entry: Entry) -> None:
         self._let_time_pass(entry.time_us)
@@ -132,9 +138,18 @@ class LogModel(ReferenceModel):
             self.outcomes[key] = None
             return
         assert command.command in self.sent, "the log contains a command that no client sent"
+        before = self.state
         self.outcomes[key] = self.execute(*self.sent[command.command], actor=session.name)
         self.position = max(self.position, (self.state.seq, 0))
         self._note_changes()
+        if self.state.archived_to != before.archived_to:
+            for table in ("reservations", "counts"):
+                self._archived[table] += len(getattr(before, table)) - len(
+                    getattr(self.state, table)
+                )
+            for number in before.reservations:
+                if number not in self.state.reservations:
+                    self._note_step(number, None)
 
     # --- time ---------------------------------------------------------------------------------
 

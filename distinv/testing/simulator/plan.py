@@ -131,6 +131,8 @@ class Plan:
 
     This setting is never chosen at random.
     """
+    archiving: bool = False
+    """Whether idempotency keys expire during the run, and clients archive the history."""
 
     @property
     def timeout_factor(self) -> int:
@@ -333,7 +335,7 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
     if plan.sealed:
         later = (*later, *draw_keys(Random(f"keys {seed}"), clients, duration_us))
     faults = sorted((*plan.faults, *later), key=lambda each: each.at_us)
-    plan = evolve(plan, faults=tuple(faults))
+    plan = evolve(plan, faults=tuple(faults), archiving=Random(f"archive {seed}").random() < 0.3)
     if random.random() < 0.03:  # These runs are rare because each costs as much as five others.
         plan = plan.with_slow_disks(random.choice((SLOW_SYNC_US, 400 * MS, 1_000 * MS)))
     return plan

@@ -189,6 +189,8 @@ class Simulation:
             limits = evolve(limits, snapshot_chunk_bytes=40_000, log_growth_percent=0)
         if plan.tight:
             limits = evolve(limits, **TIGHT)
+        if plan.archiving:
+            limits = evolve(limits, keys_kept_us=plan.duration_us // 8 + 1)
         settings = evolve(settings, timing=timing, limits=limits)
         self.world = World(seed, plan, settings, trace=trace)
         self.traps: list[Trap] = []

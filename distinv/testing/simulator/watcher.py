@@ -92,10 +92,14 @@ class SimWatch:
                 self._saved = [*self._saved[1 - _SAVED_MAX :], (event.token, self._next)]
                 self._history.observed = max(self._history.observed, position)
         except DistinvError as problem:
-            if self._restored and isinstance(problem, WatchCompacted):
+            if isinstance(problem, WatchCompacted) and (self._restored or self._is_archived()):
                 self._watch, self._saved, self._must_fail = Watch(), [], False
                 return
             self._fail(f"failed: {problem!r}")
+
+    def _is_archived(self) -> bool:
+        """Return whether the watch's position is before the last archived command."""
+        return self._watch.token.position < (self._history.model.state.archived_to, 0)
 
     def _changes_up_to(self, position: HistoryPosition) -> int:
         """Return the number of changes up to and including this position."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
+from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
 from distinv.testing.simulator.checkers import History
@@ -43,13 +44,17 @@ FINAL_COMMAND = WorkloadCommand(
 class Workload:
     """Generates commands from `random`, using `history` to find reservations and stocktakes."""
 
-    def __init__(self, random: Random, history: History, *, any_command: bool) -> None:
+    def __init__(
+        self, random: Random, history: History, *, any_command: bool, archiving: bool = False
+    ) -> None:
         """Create a workload.
 
         If `any_command` is true, the workload uses every command in the reference model. A seed
         then produces a different run whenever a command is added to the model.
         """
         self._work = (*_WORK, *(Workload._any,) * 5) if any_command else _WORK
+        if archiving:
+            self._work += (Workload._archive,) * 3
         self._random = random
         self._history = history
         # The spare SKU and location can be created and deleted without disrupting other commands.
@@ -70,6 +75,9 @@ class Workload:
         """
         name = self._draw.one(*COMMANDS)
         return [(name, self._draw.arguments(name, self._history.model.state))]
+
+    def _archive(self) -> list[Operation]:
+        return [("archive", ARCHIVE.draw(self._draw, self._history.model.state))]
 
     # --- stock --------------------------------------------------------------------------------
 
@@ -124,7 +132,7 @@ class Workload:
 
     def _settle(self) -> list[Operation]:
         """Extend, commit, release or fulfill a recent reservation of any client."""
-        last = len(self._history.model.state.reservations)
+        last = self._history.model.issued("reservations")
         if not last:
             return self._reserve()
         number = self._recent(last)
@@ -140,7 +148,7 @@ class Workload:
 
     def _stocktake(self) -> list[Operation]:
         """Open, record or apply a stocktake. The counts are low, so shortages are common."""
-        last = len(self._history.model.state.counts)
+        last = self._history.model.issued("counts")
         choice = self._random.randrange(6)
         if choice == 0 or not last:
             return _one("open_count", location=self._location())
