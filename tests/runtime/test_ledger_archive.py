@@ -122,7 +122,7 @@ def test_damaged_store_is_not_archived(store: Path, tmp_path: Path) -> None:
 def test_restore_until_starts_from_the_opening_balances(store: Path, tmp_path: Path) -> None:
     archive_store(store, new_year(2021), tmp_path / "old")
     with pytest.raises(ConfigError, match="restore the archive file"):
-        restore(store, tmp_path / "early", cluster_name="shop", until=3)
+        restore(store, tmp_path / "early", cluster_name="shop", until=2)
     for source, until, mugs in ((store, 5, 2), (tmp_path / "old", 3, 1)):
         info = restore(source, tmp_path / str(until), cluster_name="shop", until=until)
         assert verify(info.path).problems == ()

@@ -135,7 +135,7 @@ def _is_possible(state: StoreState) -> bool:
     return (
         state.indexed_after is not None
         and all(0 <= each <= COUNT_MAX for each in numbers)
-        and horizon.removed <= (horizon.seq, 0) < (state.seq, 0)
+        and horizon.removed <= (horizon.seq, 0) <= (state.seq, 0)
         and 0 <= horizon.unswept <= SWEEP_SLICES
         and horizon.step_lines > 0
     )
