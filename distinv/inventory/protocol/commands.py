@@ -558,9 +558,6 @@ class Command(ArrayStruct, frozen=True):
         return newest
 
 
-_MANY_LINES = 4
-"""Minimum number of lines for which a bulk check is cheaper than checking each line."""
-
 _SMALL_BYTES = 512
 """Size limit for cached commands. Caching larger commands could use a lot of memory."""
 
@@ -712,8 +709,6 @@ def _check_lines(
         raise error_of(Reason.NO_LINE)
     if count > limits.lines_per_command:
         raise error_of(Reason.TOO_MANY_LINES, limits.lines_per_command, count)
-    if count >= _MANY_LINES and _are_simple(lines, limits):
-        return
     chars, most = limits.sku_chars, limits.quantity_max
     for line in lines:
         sku, quantity = line.sku, line.quantity
@@ -727,26 +722,6 @@ def _check_lines(
             if with_location is not None:
                 raise error_of(with_location)
             check_location(line.location, limits)
-
-
-def _are_simple(lines: tuple[LineRow, ...], limits: Limits) -> bool:
-    """Return whether every line has a valid quantity, an ASCII SKU and no location.
-
-    This is a fast check for the common case.
-    """
-    skus, quantities = [line.sku for line in lines], [line.quantity for line in lines]
-    if {*map(type, skus)} != {str} or {*map(type, quantities)} != {int}:
-        return False
-    text, lengths = "".join(skus), [*map(len, skus)]
-    return (
-        [line.location for line in lines].count(None) == len(lines)
-        and min(quantities) >= 1
-        and max(quantities) <= limits.quantity_max
-        and min(lengths) >= 1
-        and max(lengths) <= limits.sku_chars
-        and text.isascii()
-        and "\0" not in text
-    )
 
 
 def _check_attributes(attributes: dict[str, AttributeValue], limits: Limits) -> None:
