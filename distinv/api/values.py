@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import lru_cache
+from itertools import starmap
 from typing import Literal, TypeVar
 
 from attrs import evolve, frozen
@@ -162,6 +164,11 @@ def state_number(name: str) -> int:
     )
 
 
+@lru_cache(maxsize=1_024)  # Every step of a checkout returns the same lines.
+def _line_of(sku: str, location: str, quantity: int) -> Line:
+    return Line(sku, quantity, location)
+
+
 def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
     """Convert a reservation row to a `Reservation`.
 
@@ -171,7 +178,7 @@ def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
     return Reservation(
         row.id,
         _STATES.get(row.state, "held"),
-        tuple(Line(sku, quantity, location) for sku, location, quantity in lines),
+        tuple(starmap(_line_of, lines)),
         datetime_of(row.deadline_us) if row.deadline_us else None,
         datetime_of(row.created_us),
         row.reference or None,
