@@ -14,6 +14,10 @@ Loss recovery:
 - A lost announcement or acknowledgement triggers the retransmission timeout (RFC 6298), which
   resends the oldest segment and halves the byte window. Acknowledgements gradually restore it.
 
+On a long path, the window alone would leave the path idle for most of each round trip. A sender
+that is limited by the window therefore extends it for as long as the round-trip time stays near its
+minimum. It gives the extension back when a queue builds up or segments are lost.
+
 Each stream belongs to an *epoch*. The sending process numbers its epochs in increasing order and
 never reuses one. A sender that discards its queue starts a new epoch at segment 0. A receiver never
 returns to an earlier epoch, so data from an abandoned stream is never delivered late.
@@ -57,6 +61,12 @@ _TIMEOUT_DOUBLINGS_MAX = 10
 """Maximum number of times that the retransmission timeout is doubled."""
 _WINDOW_STEP_DIVISOR = 16
 """Each ack restores 1/16 of the full window, so a halved window recovers after eight acks."""
+EXTENDED_WINDOWS = 6
+"""On a long path, the window grows to at most this multiple of its size in bytes and segments."""
+EXTENSION_SINCE = 3
+"""First protocol version in which a receiver accepts the segments of an extended window."""
+_LONG_PATH_US = 15_000
+"""Round-trip time from which the window is extended. Below it, the default allows 17 MB/s."""
 _MIN_SPLIT_DIVISOR = 4
 """Do not split a segment just to fill a space smaller than 1/4 of a segment."""
 
@@ -102,8 +112,12 @@ class LinkSender:
     `_base` .. `_base + len(_in_flight) - 1` have been sent but not acknowledged.
     """
 
-    def __init__(self, epoch: int, context: LinkContext) -> None:
+    def __init__(
+        self, epoch: int, context: LinkContext, protocol: Callable[[], int] = lambda: 0
+    ) -> None:
+        """`protocol` returns the protocol version that was negotiated with the receiver."""
         self.epoch = epoch
+        self._protocol = protocol
         self._segment_bytes = context.segment_bytes
         self._timing = context.timing
         self._limits = context.limits
@@ -117,6 +131,8 @@ class LinkSender:
         self._in_flight: deque[_Segment] = deque()
         self._in_flight_bytes = 0
         self._window_bytes = self._limits.link_window_bytes
+        self._extension_bytes = 0
+        """Number of bytes that may be in flight in addition to `_window_bytes`."""
         self._retransmits: dict[int, None] = {}
         """Segments to retransmit, in the order in which they were requested."""
         self._retransmit_at = 0
@@ -134,6 +150,7 @@ class LinkSender:
         self._doublings = 0
         self._smoothed_us = 0
         self._variance_us = 0
+        self._shortest_us = NEVER
 
     @property
     def _next(self) -> int:
@@ -172,11 +189,15 @@ class LinkSender:
             room = room_after(chunks, room, room_bytes)
         stream, flight, segment_bytes = self._stream, self._in_flight, self._segment_bytes
         seq = first = self._base + len(flight)
-        end = self._base + self._limits.link_window_fragments
+        end, window_bytes = self._base + self._limits.link_window_fragments, self._window_bytes
+        if self._extension_bytes:
+            # One burst never exceeds the plain window, which fits in the receiver's socket buffer.
+            window_bytes += min(self._extension_bytes, self._in_flight_bytes)
+            end += (EXTENDED_WINDOWS - 1) * self._limits.link_window_fragments
         while (size := stream.waiting_bytes) and seq < end:
             if size > segment_bytes:
                 size = segment_bytes
-            if self._in_flight_bytes + size > self._window_bytes:
+            if self._in_flight_bytes + size > window_bytes:
                 break
             rest = room - DATA_BYTES
             if size > rest:
@@ -243,7 +264,7 @@ class LinkSender:
 
     def _acknowledge(self, next_seq: int, now: int) -> None:
         self._doublings = 0
-        retransmitted = False
+        retransmitted, before_bytes = False, self._in_flight_bytes
         while self._base < next_seq:
             segment = self._in_flight.popleft()
             self._in_flight_bytes -= len(segment.payload)
@@ -259,10 +280,24 @@ class LinkSender:
                 self._smoothed_us += (sample_us - self._smoothed_us) // 8
             else:
                 self._smoothed_us, self._variance_us = sample_us, sample_us // 2
+            if sample_us < self._shortest_us:
+                self._shortest_us = sample_us
+            if self._extension_bytes or self._shortest_us >= _LONG_PATH_US:
+                self._adjust_extension(sample_us, before_bytes - self._in_flight_bytes)
         full_bytes = self._limits.link_window_bytes
         if self._window_bytes < full_bytes:
             step_bytes = max(full_bytes // _WINDOW_STEP_DIVISOR, self._segment_bytes)
             self._window_bytes = min(self._window_bytes + step_bytes, full_bytes)
+
+    def _adjust_extension(self, sample_us: int, acknowledged_bytes: int) -> None:
+        """Double the window per round trip while no queue builds up, and otherwise shrink it."""
+        extension, limits = self._extension_bytes, self._limits
+        if sample_us > self._shortest_us * 5 // 4 + self._timing.link_ack_us:
+            extension -= acknowledged_bytes // 2
+        elif self._stream.waiting_bytes and self._protocol() >= EXTENSION_SINCE:
+            extension += acknowledged_bytes
+        most = min(EXTENDED_WINDOWS * limits.link_window_bytes, limits.link_reorder_bytes)
+        self._extension_bytes = max(0, min(extension, most - limits.link_window_bytes))
 
     def _queue_retransmits(self, first: int, count: int, now: int) -> None:
         # Skip segments whose last retransmission may still be in flight.
@@ -271,6 +306,8 @@ class LinkSender:
             segment = self._in_flight[seq - self._base]
             if not segment.retransmitted or segment.sent_at <= settled:
                 self._retransmits[seq] = None
+                # A path with a short queue drops datagrams before its delay grows.
+                self._extension_bytes -= self._extension_bytes // _WINDOW_STEP_DIVISOR
 
     # --- timers -----------------------------------------------------------------------------
 
@@ -288,6 +325,7 @@ class LinkSender:
         self._probe_at = NEVER
         self._announce = True
         self._retransmits[self._base] = None
+        self._extension_bytes = 0
         self._window_bytes = max(
             self._window_bytes // 2, WINDOW_FLOOR_SEGMENTS * self._segment_bytes
         )
@@ -295,15 +333,17 @@ class LinkSender:
         self._arm_timeout(now)
 
     def _arm_timeout(self, now: int) -> None:
-        first_us = max(self._timing.link_retransmit_us, self._smoothed_us + 4 * self._variance_us)
+        # The jitter may subtract a quarter, which must not make the timeout precede the ack.
+        expected_us = self._smoothed_us + 4 * self._variance_us + self._timing.link_ack_us
+        first_us = max(self._timing.link_retransmit_us, expected_us * 4 // 3)
         wait_us = min(first_us << self._doublings, self._timing.link_retransmit_ceiling_us)
         self._timeout_at = now + jittered(self._random, wait_us)
 
     def check(self) -> None:
         """Assert the invariants (used by tests)."""
         assert self._in_flight_bytes == sum(len(segment.payload) for segment in self._in_flight)
-        assert self._in_flight_bytes <= self._limits.link_window_bytes
-        assert len(self._in_flight) <= self._limits.link_window_fragments
+        assert self._in_flight_bytes <= EXTENDED_WINDOWS * self._limits.link_window_bytes
+        assert len(self._in_flight) <= EXTENDED_WINDOWS * self._limits.link_window_fragments
         assert all(self._base <= seq < self._next for seq in self._retransmits)
         assert bool(self._in_flight) == (self._timeout_at < NEVER), (
             "the retransmission timer must run exactly when data is in flight"
@@ -319,6 +359,7 @@ class LinkReceiver:
         self._limits = context.limits
         self._random = context.random
         self._stats = context.stats
+        self._segments_max = EXTENDED_WINDOWS * self._limits.link_window_fragments
         self._order = Reordering[bytes](0, len, self._limits.link_reorder_bytes)
         self._recent_gaps: deque[tuple[int, int]] = deque()
         """Segments recently found to be missing, as (sequence number, value of `_datagrams`
@@ -345,7 +386,7 @@ class LinkReceiver:
             self.ack_at = ack_at
         order, stream = self._order, self._stream
         offset = seq - order.next
-        if stream.broken or not 0 <= offset < self._limits.link_window_fragments:
+        if stream.broken or not 0 <= offset < self._segments_max:
             return
         if offset:
             known, ask_at = order.known, now + self._timing.link_nak_us
@@ -370,7 +411,7 @@ class LinkReceiver:
         """
         self.ack_at = now
         order = self._order
-        known, end = order.known, order.next + self._limits.link_window_fragments
+        known, end = order.known, order.next + self._segments_max
         order.reveal(min(announce.next_seq, end), now)
         self._mark_missing(known, order.known, now)
 
@@ -439,5 +480,5 @@ class LinkReceiver:
         """Assert the invariants (used by tests)."""
         order = self._order
         order.check()
-        assert order.known - order.next <= self._limits.link_window_fragments
+        assert order.known - order.next <= self._segments_max
         assert bool(order.gaps) == (self.ask_at < NEVER) or self._stream.broken

@@ -22,6 +22,7 @@ from distinv.wire.frame import (
     parse_chunks_untrusted,
 )
 from distinv.wire.link import (
+    EXTENDED_WINDOWS,
     NEVER,
     WINDOW_FLOOR_SEGMENTS,
     LinkContext,
@@ -87,6 +88,83 @@ def test_sender_respects_byte_window() -> None:
     assert not flush(sender, 1)
     sender.on_ack(ack(3), 2)
     assert seqs(flush(sender, 2)) == [FULL_WINDOW, FULL_WINDOW + 1, FULL_WINDOW + 2]
+
+
+class LongPath:
+    """A sender with an endless stream, and a receiver that acknowledges whole flights."""
+
+    def __init__(self, round_trip_us: int = 80_000, protocol: int = 3) -> None:
+        limits = evolve(LIMITS, link_queue_bytes=1_000_000)
+        self.sender = LinkSender(1, context(limits), lambda: protocol)
+        assert self.sender.push(bytes(900_000))
+        self.now = self.sent = 0
+        self.flights = [self.round_trip(round_trip_us) for _ in range(6)]
+
+    def send(self) -> int:
+        """Fill the window, and return the number of new segments."""
+        before = self.sent
+        while burst := [seq for seq in seqs(flush(self.sender, self.now)) if seq >= self.sent]:
+            assert len(burst) <= FULL_WINDOW
+            self.sent += len(burst)
+        self.sender.check()
+        return self.sent - before
+
+    def round_trip(self, duration_us: int) -> int:
+        flight = self.send()
+        self.now += duration_us
+        self.sender.on_ack(ack(self.sent), self.now)
+        return flight
+
+
+def test_window_doubles_on_a_long_path_up_to_a_limit() -> None:
+    assert LongPath().flights == [n * FULL_WINDOW for n in (1, 2, 4, *[EXTENDED_WINDOWS] * 3)]
+
+
+def test_window_is_not_extended_on_a_short_path() -> None:
+    assert LongPath(1_000).flights == [FULL_WINDOW] * 6
+
+
+def test_window_is_not_extended_for_an_older_receiver() -> None:
+    assert LongPath(protocol=2).flights == [FULL_WINDOW] * 6
+
+
+def test_timeout_never_precedes_a_steady_round_trip() -> None:
+    path = LongPath()
+    for _ in range(50):
+        path.send()
+        assert path.sender.wake_at > path.now + 80_000
+        path.round_trip(80_000)
+
+
+def test_window_is_not_extended_unless_it_is_the_limit() -> None:
+    sender = LinkSender(1, context(), lambda: 3)
+    assert sender.push(bytes(LIMITS.link_window_bytes - 4))
+    flush(sender, 0)
+    sender.on_ack(ack(FULL_WINDOW), 80_000)
+    assert sender.push(bytes(10_000))
+    assert len(flush(sender, 80_000) + flush(sender, 80_000)) == FULL_WINDOW
+
+
+def test_extended_window_shrinks_when_a_queue_builds_up() -> None:
+    path = LongPath()
+    assert [path.round_trip(120_000) // FULL_WINDOW for _ in range(5)] == [6, 3, 1, 1, 1]
+
+
+def test_extended_window_shrinks_when_segments_are_lost() -> None:
+    path = LongPath()
+    first, flight = path.sent, path.send()
+    path.sender.on_ack(ack(first, (first, 20)), path.now)
+    path.round_trip(80_000)
+    assert FULL_WINDOW < path.send() < flight // 2
+
+
+def test_timeout_removes_the_extension() -> None:
+    path = LongPath()
+    path.send()
+    path.now += 2 * TIMING.link_retransmit_ceiling_us
+    path.sender.on_deadline(path.now)
+    path.round_trip(80_000)
+    assert path.send() < FULL_WINDOW
 
 
 def test_sender_respects_segment_window() -> None:
@@ -387,9 +465,9 @@ def test_many_gaps_are_split_across_acks() -> None:
 def test_reordering_buffer_is_bounded() -> None:
     limits = evolve(LIMITS, link_window_fragments=20, link_reorder_bytes=6 * 5)
     receiving = ReceiverHarness(limits)
-    receiving.take(20, 60_000)
+    receiving.take(20 * EXTENDED_WINDOWS, 60_000)
     receiving.link.on_announce(Announce(1, 1 << 40), 0)
-    assert len(receiving.link._order.gaps) == 20
+    assert len(receiving.link._order.gaps) == 20 * EXTENDED_WINDOWS
     receiving.take(*range(19, 0, -1))
     assert receiving.link._order.early_bytes == 30
     receiving.take(*range(20))
