@@ -94,7 +94,8 @@ class Peer:
     # --- links ------------------------------------------------------------------------------
 
     def _begin_stream(self) -> None:
-        self._sender = LinkSender(self._context.next_epoch(), self._context)
+        context, handshake = self._context, self.handshake
+        self._sender = LinkSender(context.next_epoch(), context, lambda: handshake.protocol)
         self.push = self._sender.push
         """Queue an ordered message, or return False if the queue is full."""
         self.wake_at = 0

@@ -10,6 +10,7 @@ from distinv.core.candidate import Candidate
 from distinv.core.leader import Leader
 from distinv.server.engine import Engine
 from distinv.wire.endpoint import Endpoint
+from distinv.wire.link import EXTENDED_WINDOWS
 
 SLACK = 64
 """Number of entries by which a table may temporarily exceed its limit.
@@ -43,7 +44,7 @@ def endpoint_sizes(endpoint: Endpoint) -> dict[str, int]:
 def endpoint_bounds(limits: Limits) -> dict[str, int]:
     per_peer = (
         limits.link_queue_bytes
-        + limits.link_window_bytes
+        + limits.link_window_bytes * EXTENDED_WINDOWS
         + limits.link_reorder_bytes
         + 2 * limits.message_bytes
     )
@@ -52,7 +53,7 @@ def endpoint_bounds(limits: Limits) -> dict[str, int]:
         "timers": limits.peers_max,
         "touched": limits.peers_max,
         "noticed": limits.notices_max,
-        "unasked": 4 * limits.link_window_fragments,
+        "unasked": 4 * EXTENDED_WINDOWS * limits.link_window_fragments,
         "link bytes": limits.peers_max * per_peer,
     }
 
