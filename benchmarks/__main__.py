@@ -11,6 +11,7 @@ updates compared with other peers, failover, and scaling. The other parts run on
     python -m benchmarks updates reads memory           # distinv alone
     python -m benchmarks births --runs 200
     python -m benchmarks come-back --commands 200000
+    python -m benchmarks long-link
     python -m benchmarks million --levels 1000000
     python -m benchmarks rolling --callers 64
     python -m benchmarks import --lines 500000
