@@ -123,17 +123,20 @@ async def _id_after_undos(backend: Backend, import_id: str, kind: str) -> str:
 
     The keys of an undone import still exist, so its batches would be replayed and not applied.
     """
-    candidate, number = import_id, 1
-    while (
-        await _was_used(backend, undone_key(candidate))
-        if kind == "items"
-        else await backend.query(
-            query_builders.ledger(reference=undo_reference(candidate), limit=1)
-        )
-    ):
-        number += 1
-        candidate = f"{import_id}~{number}"
+    candidate, number = import_id, 2
+    while await _was_undone(backend, candidate, f"{import_id}~{number}", kind):
+        candidate, number = f"{import_id}~{number}", number + 1
     return candidate
+
+
+async def _was_undone(backend: Backend, import_id: str, successor: str, kind: str) -> bool:
+    if kind == "items":
+        return await _was_used(backend, undone_key(import_id))
+    page = await backend.query(query_builders.ledger(reference=undo_reference(import_id), limit=1))
+    if page or not page.archived_to:
+        return bool(page)
+    # The undo may have been archived while the import that followed it can still be rerun.
+    return await _was_used(backend, f"{successor}:0") or await _was_used(backend, f"{successor}:1")
 
 
 def _check_target(target: Path, source: Path) -> None:

@@ -65,6 +65,7 @@ class _Undo:
         self._dry_run = dry_run
         self._history = ImportHistory(import_id)
         self._position = 0, 0
+        self._has_archive = False
         self._about = Metadata(reference=undo_reference(import_id))
         self._caution = 1
         """The undo takes at most the available units divided by this number."""
@@ -97,7 +98,9 @@ class _Undo:
         if not self._dry_run:
             self._changes = {key: run.taken_back[key] - taken_back[key] for key in keys}
             self._reverted = run.reverted - reverted
-        return self._report([sku for sku in skus if run.items[sku][0] is None])
+        return self._report(
+            [sku for sku in skus if run.items[sku][0] is None and not self._has_archive]
+        )
 
     def _check_found(self) -> None:
         history = self._history
@@ -141,10 +144,10 @@ class _Undo:
                 report("searching the history", self._position[0], end[0])
             page = await self._backend.query(query_builders.history(self._position, PAGE_ROWS))
             if page.archived_to and self._position == (0, 0):
-                self._position = page.archived_to, 0
+                self._position, self._has_archive = (page.archived_to, 0), True
                 self._notes.append(
                     f"the history up to seq {page.archived_to} has been archived; any part of the "
-                    "import from that time stays, and items last changed then count as new"
+                    "import from that time stays"
                 )
                 continue
             if page.archived_to or page.end <= self._position:
@@ -238,6 +241,9 @@ class _Undo:
         run, operations = self._history.run, []
         for sku in skus:
             (old, imported), now = run.items[sku], self._history.items.get(sku)
+            if old is None and self._has_archive:
+                reason = "any earlier values of the item have been archived"
+                self._remaining[sku, ""] = Remainder(sku, "", 0, reason)
             if old is None or is_same(old, imported) or is_same(old, now) or sku in run.reverted:
                 continue
             if now is None or not is_same(imported, now) or sku in self._rejected:

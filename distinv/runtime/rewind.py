@@ -57,9 +57,11 @@ class Dropped:
 
 def check_until(state: StoreState, until: int | datetime) -> None:
     """Raise ConfigError unless `until` lies within the history of a store."""
+    horizon = state.horizon
     if isinstance(until, datetime):
         if until.utcoffset() is None:
             raise ConfigError("the time to restore until must have a time zone")
+        is_archived = time_us_of(until) <= horizon.time_us
         is_later = time_us_of(until) > state.time_us
     elif type(until) is not int or until < 1:
         raise ConfigError(f"until must be a seq from 1 on, or a time, not {until!r:.60}")
@@ -69,7 +71,12 @@ def check_until(state: StoreState, until: int | datetime) -> None:
             "backup from before that restore"
         )
     else:
-        is_later = until > state.seq
+        is_archived, is_later = until <= horizon.seq, until > state.seq
+    if horizon.seq and is_archived:
+        raise ConfigError(
+            f"the history up to seq {horizon.seq} has been archived, and {_name(until)} is part "
+            "of it; restore the archive file or an earlier backup instead"
+        )
     if is_later:
         raise ConfigError(
             f"the backup ends at seq {state.seq} ({_name(datetime_of(state.time_us))}), before "
@@ -125,6 +132,8 @@ def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
         keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
         skips=(*[each for each in old.skips if each.after_seq < seq], used),
         indexed_after=old.indexed_after and min(old.indexed_after, seq),
+        # The earlier time must not revive the keys of archived commands.
+        keys_expired_us=max(old.keys_expired_us, old.horizon.time_us if old.horizon.seq else -1),
     )
     commands = _drop_after(database, state, number)
     _write_replay(database, state)
@@ -150,11 +159,8 @@ def _last_kept(
     )
     rows = LedgerReader(database).rows(last=seq - 1, newest_first=True)
     command = next(((row[0], 0, row[1]) for row in rows if row[1] < time_us), None)
-    if horizon.seq and (command is None or command[0] <= horizon.seq):
-        raise ConfigError(
-            f"the history up to seq {horizon.seq} has been archived, and the backup has no later "
-            f"command before {_name(until)}; restore the archive file or an earlier backup instead"
-        )
+    if horizon.seq and (command is None or command[0] < horizon.seq):
+        command = horizon.seq, 0, horizon.time_us  # Its row has been removed.
     if command is None:
         raise ConfigError(
             f"the backup has no command before {_name(until)}, so nothing would be restored; "

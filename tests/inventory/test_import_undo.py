@@ -12,6 +12,8 @@ from inventory_kit import DAY_US, Clock, intercept
 from distinv import InvalidRequest, InventoryStore, Line, NotFound, OutcomeUnknown, calls
 from distinv.api.backend import backend_of
 from distinv.files import importing, undo
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
 
 Load: TypeAlias = Callable[..., str]
 
@@ -264,6 +266,36 @@ def test_items_can_be_imported_again_after_each_undo(
         now.now_us += days * DAY_US
         wrong = load("items", "sku,name A,x")
         assert shop.undo_import(wrong).reverted_items == ("A",)
+
+
+def archive(shop: InventoryStore, seq: int) -> None:
+    record = shop.machine.last_record(seq)
+    shop.execute([calls.Call((Archive(seq, fingerprint(record), 0),), None, print)])
+
+
+def test_archiving_an_undo_does_not_make_the_next_import_apply_twice(
+    shop: InventoryStore, load: Load, now: Clock
+) -> None:
+    undone = shop.undo_import(load("receive", DELIVERY))
+    now.now_us += 6 * DAY_US
+    again = load("receive", DELIVERY)
+    now.now_us += 2 * DAY_US
+    archive(shop, undone.seq)
+    assert load("receive", DELIVERY) == again
+    assert stock(shop) == [15, 15, 15]
+    shop.undo_import(again)
+    load("receive", DELIVERY)
+    assert stock(shop) == [15, 15, 15]
+
+
+def test_items_whose_earlier_values_are_archived_are_reported(
+    shop: InventoryStore, load: Load, now: Clock
+) -> None:
+    now.now_us += 8 * DAY_US
+    archive(shop, shop.seq)
+    report = shop.undo_import(load("items", "sku,name A,x"))
+    assert left(report) == [("A", 0, "any earlier values of the item have been archived")]
+    assert report.kept_items == ()
 
 
 def test_unknown_id_is_an_error_that_names_recent_imports(shop: InventoryStore, load: Load) -> None:

@@ -16,6 +16,8 @@ from distinv import ConfigError, DistinvError, InventoryStore, UnknownReservatio
 from distinv._util.progress import reporting_to
 from distinv.entry import Ballot, EntryKind, make_entry
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import datetime_of
 from distinv.runtime.backup import restore
@@ -189,6 +191,37 @@ def test_point_outside_the_history_is_rejected(backup: Path, until: Any, message
     with pytest.raises(ConfigError, match=message):
         restored(backup, until)
     assert [path.name for path in backup.parent.iterdir() if path.is_dir()] == []
+
+
+@pytest.mark.parametrize("steps", [0, 1, 300])
+def test_any_point_after_the_archive_horizon_can_be_restored(steps: int, tmp_path: Path) -> None:
+    server, before = Server(tmp_path / "backup", 3), {}
+    server.send(calls.put_item("MUG"), calls.receive({"MUG": 10}), key="old")
+    server.send(
+        calls.reserve({"MUG": 1}), calls.commit(1), calls.set_thresholds("MUG", reorder_point=5)
+    )
+    server.send(calls.ship({"MUG": 1}, reference="order"), key="last")
+    horizon, horizon_us = server.machine.last_record(3), server.now_us
+    server.now_us += 1
+    for call in (calls.fulfill(1), calls.ship({"MUG": 6}), calls.delete_location("none")):
+        before[server.machine.seq + 1] = contents(server.path)
+        server.send(call)
+    server.now_us += 8 * DAY_US
+    server.send(calls.Call((Archive(3, fingerprint(horizon), 0, step_lines=1),), None, print))
+    for _ in range(steps):
+        server.now_us += 1_000_000
+        server.append()
+    server.machine.close()
+    for until in (3, datetime_of(horizon_us)):
+        with pytest.raises(ConfigError, match="up to seq 3 has been archived"):
+            restored(server.path, until)
+    for until, expected in (*before.items(), (datetime_of(horizon_us + 1), before[4])):
+        info = restored(server.path, until)
+        assert contents(info.path) == expected
+        with InventoryStore(info.path, clock=lambda: horizon_us + 2) as store:
+            assert not store.ship({"MUG": 1}, idempotency_key="old").replayed
+            assert next(store.watch(after=info.seq)).seq == store.seq
+            assert store.machine.problems() == []
 
 
 def test_numbers_cannot_be_kept(backup: Path) -> None:
