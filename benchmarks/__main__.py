@@ -1,12 +1,13 @@
 """Benchmark distinv and comparable systems ("peers"), with durable servers on this machine.
 
-    python -m benchmarks --quick                        # under five minutes
-    python -m benchmarks --report results               # half an hour; report.md, .json, plots
-    python -m benchmarks orders                         # only the comparison with PostgreSQL
+    python -m benchmarks --quick                        # under ten minutes
+    python -m benchmarks --report results               # an hour; report.md, .json, plots
+    python -m benchmarks orders --report results        # only this part; keeps the others
     python -m benchmarks compare --peers etcd floor     # only the comparison with these peers
 
-By default, the suite runs the parts that make up the report: orders compared with PostgreSQL,
-updates compared with other peers, failover, and scaling. The other parts run only when named:
+By default, the suite runs the parts that make up the report: orders compared with PostgreSQL and
+JetStream, a long run, sizing, updates compared with other peers, failover, and scaling. The other
+parts run only when named:
 
     python -m benchmarks updates reads memory           # distinv alone
     python -m benchmarks births --runs 200
@@ -14,9 +15,10 @@ updates compared with other peers, failover, and scaling. The other parts run on
     python -m benchmarks long-link
     python -m benchmarks million --levels 1000000
     python -m benchmarks rolling --callers 64
+    python -m benchmarks upgrade --orders 30000
     python -m benchmarks import --lines 500000
     python -m benchmarks watch
-    python -m benchmarks web overhead sizing
+    python -m benchmarks web overhead catalog
     python -m benchmarks partitions
 
 Each figure is the median over all rounds, followed by the minimum and maximum. Callers, clients and
@@ -29,54 +31,63 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from datetime import date
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from time import perf_counter
 from typing import Any
 
 import anyio
 
-from benchmarks import machine, ratios, report
+from benchmarks import goals, machine, ratios, report, upgrade
 from benchmarks.figures import show_figures
 from benchmarks.parts import PARTS, REPORT, parts_of, show_part
 from benchmarks.peers import PEERS
 from distinv.errors import DistinvError
 
 SETTINGS = (
-    *("parts", "quick", "servers", "rounds", "curve_rounds", "seconds", "clients"),
+    *("quick", "servers", "rounds", "curve_rounds", "seconds", "clients"),
     *("election", "backend", "sealed"),
 )
-QUICK_ENTRIES = 50_000
+QUICK_ORDERS = 30_000
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
     """Run the requested parts. If one fails, record the failure and continue with the rest."""
     if options.directory is not None:
         Path(options.directory).mkdir(parents=True, exist_ok=True)
-    results: dict[str, Any] = {
-        "machine": machine.describe(),
-        "settings": {name: getattr(options, name) for name in SETTINGS},
-    }
-    took_s, failed = {}, {}
-    for name, part in parts_of(options.parts):
-        began = perf_counter()
-        try:
-            results |= await part.measure(options)
-        except* DistinvError as problems:
-            failed[name] = str(first_of(problems))
-        took_s[name] = round(perf_counter() - began)
-    return results | {"took_s": took_s, "failed": failed}
+    results: dict[str, Any] = {"runs": {}, "failed": {}}
+    with TemporaryDirectory(dir=options.directory, prefix="stores-") as scratch:
+        options = argparse.Namespace(**vars(options) | {"cache": options.cache or Path(scratch)})
+        for name, part in parts_of(options.parts):
+            run: dict[str, Any] = {
+                "date": date.today().isoformat(),
+                "commit": machine.commit(),
+                "machine": machine.describe(),
+                "settings": {each: getattr(options, each) for each in SETTINGS},
+            }
+            began = perf_counter()
+            try:
+                results |= await part.measure(options)
+            except* DistinvError as problems:
+                results["failed"][name] = str(first_of(problems))
+            results["runs"][name] = run | {"took_s": round(perf_counter() - began)}
+    return results
 
 
 def show(results: dict[str, Any]) -> None:
-    print(machine.format_description(results["machine"]))
-    for name, part in parts_of(results["settings"]["parts"]):
+    runs = results["runs"]
+    print(machine.format_description(next(iter(runs.values()))["machine"]))
+    for name, part in parts_of(runs):
         print()
         show_part(name, part, results)
     if measured := list(ratios.measured(results)):
         print("\nother ratios, computed per round:")
         for label, figures in measured:
             print(f"{label:<58}{show_figures(figures)}")
-    listed = ", ".join(f"{name} {seconds}" for name, seconds in results["took_s"].items())
+    if table := goals.markdown(results):
+        print("", *table, sep="\n")
+    listed = ", ".join(f"{name} {run['took_s']}" for name, run in runs.items())
     print(f"\nduration in seconds: {listed}")
 
 
@@ -96,7 +107,10 @@ def make_parser() -> argparse.ArgumentParser:
         + ", ".join(name for name in PARTS if name not in REPORT),
     )
     parser.add_argument(
-        "--report", metavar="DIR", type=Path, help="write report.md, report.json and plots to DIR"
+        "--report",
+        metavar="DIR",
+        type=Path,
+        help="write the report and plots to DIR; other parts keep their stored results",
     )
     parser.add_argument(
         "--plot", metavar="FILE", type=Path, help="redraw the plots of a report.json"
@@ -149,10 +163,20 @@ def make_parser() -> argparse.ArgumentParser:
         "--lines", metavar="N", type=int, help="import: lines in the file (default: 500,000)"
     )
     parser.add_argument(
-        "--entries",
+        "--orders",
         metavar="N",
         type=int,
-        help="growth: entries in the largest ledger (default: 1,000,000)",
+        help="orders in the store (default: 1,000,000; 3,000,000 for long-day; 10,000,000 for "
+        "sizing; 30,000 with --quick)",
+    )
+    parser.add_argument(
+        "--cache", metavar="DIR", type=Path, help="keep the stores in DIR, to build them only once"
+    )
+    parser.add_argument(
+        "--release",
+        metavar="COMMIT",
+        default=upgrade.RELEASE,
+        help=f"upgrade: the earlier release (default: {upgrade.RELEASE})",
     )
     parser.add_argument(
         "--runs",
@@ -209,13 +233,17 @@ def read_options(arguments: list[str] | None = None) -> argparse.Namespace:
         if unknown:
             parser.error(f"unknown {kind} {unknown[0]!r}; choose from: {', '.join(known)}")
     options.parts = options.parts or list(REPORT)
-    if options.backend != "asyncio" and {"orders", "compare", "gap", "web"} & set(options.parts):
+    if options.backend != "asyncio" and {"orders", "keyed", "compare", "gap", "web"} & set(
+        options.parts
+    ):
         parser.error("the peers' clients require asyncio; choose other parts for --backend trio")
     options.curve_rounds = options.rounds or (1 if options.quick else 3)
     options.rounds = options.rounds or (2 if options.quick else 5)
     options.seconds = options.seconds or (0.7 if options.quick else 3.0)
     options.kills = options.kills or (3 if options.quick else 50)
-    options.entries = options.entries or (QUICK_ENTRIES if options.quick else None)
+    if options.orders is not None and options.orders < 1:
+        parser.error("--orders must be at least 1")
+    options.orders = options.orders or (QUICK_ORDERS if options.quick else None)
     return options
 
 
@@ -225,12 +253,12 @@ def main() -> int:
         print(report.plot(json.loads(options.plot.read_text("utf-8")), options.plot.parent))
         return 0
     results = anyio.run(measure, options, backend=options.backend)
-    if options.report is not None:
-        print(report.write(results, options.report), file=sys.stderr)
     if options.json:
         print(json.dumps(results))
     else:
         show(results)
+    if options.report is not None:
+        print(report.write(results, options.report), file=sys.stderr)
     good = [
         name not in results["failed"] and part.succeeded(results)
         for name, part in parts_of(options.parts)

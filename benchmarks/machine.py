@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import platform
+import subprocess
 import tempfile
 import time
 from pathlib import Path
 from statistics import median
 from typing import Any
 
+REPOSITORY = Path(__file__).parents[1]
 _SYNCS = 50
 _SYNC_BYTES = 4_096
 
@@ -33,6 +35,30 @@ def format_description(about: dict[str, Any]) -> str:
         f"{about['system']},\nfdatasync {about['fdatasync_us']} µs, initial load average "
         f"{about['load_average']}"
     )
+
+
+def commit() -> str:
+    """Return the checked-out commit, and say so if the code has uncommitted changes."""
+
+    def git(*arguments: str) -> str:
+        command = ["git", "-C", str(REPOSITORY), *arguments]
+        return subprocess.check_output(command, text=True, stderr=subprocess.DEVNULL).strip()
+
+    try:
+        changed = git("status", "--porcelain", "--", "distinv", "benchmarks")
+        return git("rev-parse", "--short", "HEAD") + (" with changes" if changed else "")
+    except (OSError, subprocess.CalledProcessError):
+        return "unknown"
+
+
+def calibration_ms() -> float:
+    """Return the CPU time of a fixed computation, which shows the machine's current speed."""
+    took = []
+    for _ in range(5):
+        began = time.thread_time()
+        sorted({str(number * 7_919 % 10_007): number for number in range(5_000)})
+        took.append(time.thread_time() - began)
+    return round(1_000 * median(took), 2)
 
 
 def _cpu_model() -> str:

@@ -1,29 +1,38 @@
 """Compares order processing with PostgreSQL, the usual choice for a shop.
 
 All systems ship the same orders with the same guarantees: an order is atomic, takes effect once per
-key, and is synced by a majority before it is acknowledged. In each round, every system is started
-from scratch, must sell the last units of an item correctly under contention, and then runs each
-workload. Its final stock must equal the opening stock minus the units shipped. A system that fails
-a check is excluded from the comparison.
+key, and is synced by a majority before it is acknowledged. Each order has a random key and an
+indexed reference. In each round, every system starts on a fresh copy of a store with the same past
+orders, must sell the last units of an item correctly under contention, and then runs each workload.
+Its final stock must equal the opening stock minus the units shipped. A system that fails a check is
+excluded from the comparison.
 """
 
 from __future__ import annotations
 
 import argparse
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from itertools import count
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, TypeAlias
 
 import anyio
 from attrs import define, field, frozen
 
 from benchmarks import turns
 from benchmarks.figures import show_figures
+from benchmarks.history import LINES, ORDERS, History, Order, new_order, past_order
 from benchmarks.peers import STOCK_SYSTEMS
-from benchmarks.peers.api import Order, PeerFailed, Ship, StockServers, StockSystem, calling
+from benchmarks.peers.api import (
+    PeerFailed,
+    Ship,
+    ShippingServers,
+    StockServers,
+    StockSystem,
+    System,
+    calling,
+)
 from benchmarks.turns import Loop
 from benchmarks.workload import PLENTY, SKUS
 
@@ -36,6 +45,9 @@ class Workload:
     """Lines per order. Each line is one unit of a random SKU."""
     skus: int = len(SKUS)
     """Number of SKUs from which the lines are chosen uniformly."""
+    checkout: bool = False
+    keyed: bool = True
+    """Whether each order has a key and a reference."""
 
     def baskets(self) -> Sequence[tuple[str, ...]]:
         """Return the baskets, which are the same for every round and system."""
@@ -48,7 +60,11 @@ ONE_LINE = Workload("64 callers", 64)
 MANY_LINES = Workload("64 callers, 20 lines per order", 64, lines=20)
 HOT_ITEM = Workload("64 callers, one hot item", 64, skus=1)
 MANY_CALLERS = Workload("512 callers", 512)
-WORKLOADS = (ONE_CALLER, ONE_LINE, MANY_LINES, HOT_ITEM, MANY_CALLERS)
+CHECKOUT = Workload("64 callers, checkout of 3 lines", 64, lines=LINES, checkout=True)
+WORKLOADS = (ONE_CALLER, ONE_LINE, MANY_LINES, HOT_ITEM, MANY_CALLERS, CHECKOUT)
+
+Rounds: TypeAlias = dict[str, dict[Workload, dict[int, Loop]]]
+"""Measurements by system, workload and round number."""
 
 LAST = "LAST-PIECES"
 LAST_UNITS = 30
@@ -59,11 +75,25 @@ CROWD = 64
 class Books:
     """Tracks acknowledged shipments, which the system's stock must match."""
 
+    orders: int
+    """Number of orders so far, including those of the history."""
     shipped: Counter[str] = field(factory=Counter)
-    _numbers: Iterator[int] = field(factory=count)
+    _opening: Mapping[str, int] = field(factory=dict)
 
-    def new_order(self, skus: Sequence[str]) -> Order:
-        return Order(f"order-{next(self._numbers):09}", skus)
+    def new_order(self, skus: Sequence[str], *, checkout: bool = False) -> Order:
+        self.orders += 1
+        return new_order(self.orders, skus, checkout=checkout)
+
+    async def open(self, servers: StockServers) -> None:
+        """Note the opening stock. Raise PeerFailed unless the history and its keys are there."""
+        self._opening = opening = dict(await servers.on_hand())
+        if sum(PLENTY - units for units in opening.values()) != LINES * self.orders:
+            raise PeerFailed(f"the stock does not reflect {self.orders:,} past orders")
+        async with servers.shipping(1) as ship:
+            for number in (0, self.orders - 1):
+                await ship(0, past_order(number))
+        if await servers.on_hand() != opening:
+            raise PeerFailed("a past order was shipped again")
 
     async def sell_last_units(self, servers: StockServers) -> None:
         """Send more orders than there are units, each twice. Raise PeerFailed on a wrong result."""
@@ -84,24 +114,37 @@ class Books:
             raise PeerFailed(f"{sum(served)} orders were shipped from {LAST_UNITS} units")
         self.shipped.update({SKUS[0]: LAST_UNITS, LAST: LAST_UNITS})
 
-    async def run(self, servers: StockServers, workload: Workload, seconds: float) -> Loop:
-        async with servers.shipping(workload.callers) as ship:
+    async def warm_up(self, servers: ShippingServers, seconds: float) -> None:
+        """Send unmeasured orders for a third of a measurement, to fill the servers' caches."""
+        await self._loop(servers, ONE_LINE, seconds / 3)
 
-            async def order(caller: int, skus: tuple[str, ...]) -> None:
-                if not await ship(caller, self.new_order(skus)):
-                    raise PeerFailed("an order was rejected despite enough stock")
-                self.shipped.update(skus)
-
-            callers = calling(order, workload.callers, workload.baskets())
-            loop = await turns.run_loop(servers, callers, seconds)
+    async def run(self, servers: ShippingServers, workload: Workload, seconds: float) -> Loop:
+        loop = await self._loop(servers, workload, seconds)
         if loop is None:
             raise PeerFailed(f"no order was shipped within {seconds:g} s: {workload.name}")
         return loop
 
+    async def _loop(
+        self, servers: ShippingServers, workload: Workload, seconds: float
+    ) -> Loop | None:
+        async with servers.shipping(workload.callers) as ship:
+
+            async def order(caller: int, skus: tuple[str, ...]) -> None:
+                if workload.keyed:
+                    new = self.new_order(skus, checkout=workload.checkout)
+                else:
+                    new = Order(None, skus)
+                if not await ship(caller, new):
+                    raise PeerFailed("an order was rejected despite enough stock")
+                self.shipped.update(skus)
+
+            callers = calling(order, workload.callers, workload.baskets())
+            return await turns.run_loop(servers, callers, seconds)
+
     async def compare(self, servers: StockServers) -> None:
         """Raise PeerFailed unless the stock equals the opening stock minus the units shipped."""
         found = await servers.on_hand()
-        stocked = dict.fromkeys(SKUS, PLENTY) | {LAST: LAST_UNITS}
+        stocked = {**self._opening, LAST: LAST_UNITS}
         for sku, quantity in stocked.items():
             if found.get(sku) != quantity - self.shipped[sku]:
                 raise PeerFailed(
@@ -114,34 +157,43 @@ class Books:
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
-    rounds: dict[str, list[dict[int, Loop]]] = {
-        name: [{} for _ in WORKLOADS] for name in STOCK_SYSTEMS
-    }
+    history = History(options.orders or ORDERS, options.cache)
+    rounds: Rounds = {name: {each: {} for each in WORKLOADS} for name in STOCK_SYSTEMS}
 
     async def take_turn(system: StockSystem, number: int, directory: Path) -> None:
-        async with system.start(directory) as servers:
-            books = Books()
+        async with system.start(directory, history) as servers:
+            books = Books(history.orders)
+            await books.open(servers)
             await books.sell_last_units(servers)
-            for workload, loops in zip(WORKLOADS, rounds[system.name]):
+            await books.warm_up(servers, options.seconds)
+            for workload, loops in rounds[system.name].items():
                 loops[number] = await books.run(servers, workload, options.seconds)
             await books.compare(servers)
 
     systems = list(STOCK_SYSTEMS.values())
-    absent = await turns.in_turns(systems, options, len(WORKLOADS), take_turn)
-    present = [system for system in systems if system.name not in absent]
+    for system in systems:
+        if not system.missing():
+            await system.prepare(history)
+    absent = await turns.in_turns(systems, options, len(WORKLOADS) + 1, take_turn)
+    return {"orders": summarize(systems, rounds, absent, history)}
+
+
+def summarize(
+    systems: Sequence[System], rounds: Rounds, absent: dict[str, str], history: History
+) -> dict[str, Any]:
+    present, ours = [system for system in systems if system.name not in absent], rounds["distinv"]
     return {
-        "orders": {
-            "rounds": options.rounds,
-            "absent": absent,
-            "peers": {system.name: turns.about(system) for system in present},
-            "rows": [
-                {"what": workload.name, "callers": workload.callers, "peer": system.name}
-                | turns.figures_of(list(rounds[system.name][index].values()))
-                | turns.ratios(rounds["distinv"][index], rounds[system.name][index])
-                for index, workload in enumerate(WORKLOADS)
-                for system in present
-            ],
-        }
+        "rounds": max(map(len, ours.values())),
+        "history": history.orders,
+        "absent": absent,
+        "peers": {system.name: turns.about(system) for system in present},
+        "rows": [
+            {"what": workload.name, "callers": workload.callers, "peer": system.name}
+            | turns.figures_of(list(rounds[system.name][workload].values()))
+            | turns.ratios(loops, rounds[system.name][workload])
+            for workload, loops in ours.items()
+            for system in present
+        ],
     }
 
 
@@ -153,6 +205,13 @@ def show(found: dict[str, Any]) -> None:
     data = found["orders"]
     print(
         "Each order is atomic, applied once per key, and synced by two of three servers.\n"
+        f"Each system starts with {data['history']:,} orders. A checkout counts as one order."
+    )
+    show_rows(data)
+
+
+def show_rows(data: dict[str, Any]) -> None:
+    print(
         f"Median (min-max) of {data['rounds']} interleaved rounds.\n"
         "server µs, caller µs: CPU time per order of all servers and of all callers.\n"
         "rate ratio, p50 ratio: distinv / peer, computed per round.\n"

@@ -9,11 +9,13 @@ from typing import Any, Protocol
 from benchmarks import (
     births,
     calls,
+    catalog,
     come_back,
     compare,
     gap,
-    growth,
     imports,
+    keyed,
+    long_day,
     long_link,
     million,
     multicast,
@@ -24,6 +26,7 @@ from benchmarks import (
     rolling,
     shared_log,
     sizing,
+    upgrade,
     watching,
     web,
 )
@@ -42,10 +45,12 @@ class Part(Protocol):
 
 REPORT: dict[str, Part] = {
     "orders": orders,
+    "keyed": keyed,
+    "long-day": long_day,
+    "sizing": sizing,
     "compare": compare,
     "gap": gap,
     **{curve.name: curve for curve in CURVES},
-    "growth": growth,
     "calls": calls,
 }
 """The parts that run by default."""
@@ -59,13 +64,14 @@ BY_NAME: dict[str, Part] = {
     "long-link": long_link,
     "million": million,
     "rolling": rolling,
+    "upgrade": upgrade,
     "import": imports,
     "watch": watching,
     "multicast": multicast,
     "shared-log": shared_log,
     "web": web,
     "overhead": overhead,
-    "sizing": sizing,
+    "catalog": catalog,
     "partitions": partitions,
 }
 

@@ -185,14 +185,13 @@ def curve(
     return paint
 
 
-def ledger(results: Results, axes: Axes) -> None:
-    sizes = {int(size): figures for size, figures in results["growth"]["command_us"].items()}
-    rows = [{"command_us": figures} for figures in sizes.values()]
-    band(axes, list(sizes), rows, "command_us", color=OURS)
-    axes.set(xscale="log", xlabel="entries in the ledger", ylabel="CPU time per command (µs)")
-    start_at_zero(axes, list(sizes.values()))
-    ticks_at(axes.xaxis, list(sizes))
-    axes.set_title("CPU time to apply a command, by ledger size")
+def day(results: Results, axes: Axes) -> None:
+    rows = results["long_day"]["rows"]
+    millions, rates = [row["orders"] / 1e6 for row in rows], [row["per_s"] for row in rows]
+    axes.plot(millions, rates, marker="o", markersize=4, color=OURS)
+    axes.set(xlabel="orders in the store (millions)", ylabel="orders per second")
+    axes.set_ylim(0, 1.1 * max(rates))
+    axes.set_title("Throughput as the store grows (64 callers, no pause)")
 
 
 PLOTS: dict[str, tuple[str, Callable[[Results, Axes], None]]] = {
@@ -233,7 +232,7 @@ PLOTS: dict[str, tuple[str, Callable[[Results, Axes], None]]] = {
             log=False,
         ),
     ),
-    "growth": ("growth", ledger),
+    "long-day": ("long_day", day),
 }
 """The result key and drawing function of each plot, by file name.
 

@@ -40,6 +40,8 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
             async with servers.client("stockroom") as inventory:
                 await load.stock_up(inventory)
             found["rates"] = await rates(options, servers)
+        names = ("servers", "clients", "backend", "sealed", "rounds", "seconds")
+        found["rate_settings"] = {name: getattr(options, name) for name in names}
     if "memory" in options.parts:
         async with make_servers(options) as servers:
             held = await memory.fill(servers, options.levels or LEVELS)
@@ -79,7 +81,7 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 def show(found: dict[str, Any]) -> None:
     if "rates" in found:
-        settings = found["settings"]
+        settings = found["rate_settings"]
         clients = "one client" if settings["clients"] == 1 else f"{settings['clients']} clients"
         print(
             f"{settings['servers']} durable servers; callers share {clients}; "

@@ -18,7 +18,7 @@ from benchmarks.load import many_clients, stock_up
 from benchmarks.workload import SKUS
 from distinv import InventoryClient
 from distinv.errors import DistinvError
-from distinv.testing.processes import ServerProcesses
+from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import wait_until
 
 CALLERS = 64
@@ -105,17 +105,20 @@ async def roll(servers: ServerProcesses, load: Load) -> float:
     for server in servers.servers:
         await server.stop(TIMEOUT_S)
         await server.start(TIMEOUT_S)
-
-        async def follows(name: str = server.name) -> bool:
-            status = {each.name: each for each in await servers.ask()}
-            found = status.get(name)
-            furthest = max((each.applied for each in status.values()), default=0)
-            # Writes continue, so a server is never completely caught up.
-            return found is not None and furthest - found.applied < 100
-
-        await wait_until(follows, TIMEOUT_S, f"{server.name} did not catch up")
+        await wait_following(servers, server)
         await anyio.sleep(QUIET_S)
     return longest_gap_ms(load.answered, began, perf_counter())
+
+
+async def wait_following(servers: ServerProcesses, server: ServerProcess) -> None:
+    async def follows() -> bool:
+        status = {each.name: each for each in await servers.ask()}
+        found = status.get(server.name)
+        furthest = max((each.applied for each in status.values()), default=0)
+        # Writes continue, so a server is never completely caught up.
+        return found is not None and furthest - found.applied < 100
+
+    await wait_until(follows, TIMEOUT_S, f"{server.name} did not catch up")
 
 
 async def transfer_leadership_once(inventory: InventoryClient, load: Load) -> float:

@@ -1,84 +1,96 @@
-"""Measures a server's disk usage for levels and orders, and the memory of `distinv web`."""
+"""Measures what a history of orders costs in disk space, memory and time.
+
+Stores of three sizes are built in this process (see `stores.py`). In each round, one server starts
+on each store and takes orders and carts. Backup, verify and restore are measured only up to
+`MAINTAINED_MAX` orders, because they read the whole history.
+"""
 
 from __future__ import annotations
 
 import argparse
-import sqlite3
-from contextlib import closing, suppress
-from random import Random
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from time import perf_counter
 from typing import Any
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
-import anyio
+from benchmarks import maintenance
+from benchmarks.figures import MEGABYTE, show_figures, summary
+from benchmarks.history import LINES, History
+from benchmarks.machine import peak_bytes, resident_bytes
+from benchmarks.orders import CHECKOUT, Books, Workload
+from benchmarks.peers.ours import Running
+from benchmarks.stores import Shop, servers_on, store_of
 
-from benchmarks import memory
-from benchmarks.figures import MEGABYTE
-from benchmarks.machine import resident_bytes
-from benchmarks.rates import LEVELS, make_servers
-from benchmarks.web import web_process
-from distinv.testing.processes import ServerProcesses
-
-CALLERS = 50
-
-
-async def store_bytes(servers: ServerProcesses) -> int:
-    """Return the size of one server's store, including pages still in its write-ahead log."""
-    await servers.wait_converged()
-    await anyio.sleep(2)  # The store is flushed about a second after the last command.
-    path = next(servers.directory.rglob("*.sqlite3"))
-    with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as store:
-        query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
-        return int(store.execute(query).fetchone()[0])
-
-
-async def sell(servers: ServerProcesses, orders: int, lines: int, levels: int) -> None:
-    """Place realistic orders, each with a reference and an idempotency key."""
-    random, numbers = Random(lines), iter(range(orders))
-
-    async def call() -> None:
-        for number in numbers:
-            skus = [f"SKU-{each:07}" for each in random.sample(range(levels), lines)]
-            name = f"order-{lines}-{number:08}"
-            await client.purchase(dict.fromkeys(skus, 1), reference=name, idempotency_key=name)
-
-    async with servers.client() as client, anyio.create_task_group() as group:
-        for _ in range(CALLERS):
-            group.start_soon(call)
+ORDERS = 10_000_000
+MAINTAINED_MAX = 1_000_000
+EXTRAPOLATED = 100_000_000
+USUAL = Workload("64 callers, 3 lines per order", 64, lines=LINES)
+SHAPES: dict[str, Callable[[Shop, int], None]] = {
+    "order with 1 line": lambda shop, count: shop.sell(range(count), 1),
+    "order with 3 lines": lambda shop, count: shop.sell(range(count)),
+    "order with 20 lines": lambda shop, count: shop.sell(range(count), 20),
+    "cart with 3 lines": Shop.check_out,
+}
+COLUMNS = {
+    "start_s": "startup s",
+    "started_mb": "MB at startup",
+    "peak_mb": "MB under load",
+    "order_us": "µs per order",
+    "cart_us": "µs per cart",
+}
 
 
-async def web_figures(servers: ServerProcesses) -> tuple[float, float]:
-    """Return the memory in MB of `distinv web` once it serves the page, and its startup time."""
-    start = perf_counter()
-    async with web_process(servers) as (port, pid):
-        while True:
-            with suppress(HTTPError), urlopen(f"http://127.0.0.1:{port}/"):
-                return resident_bytes(pid) / MEGABYTE, perf_counter() - start
-            await anyio.sleep(0.1)
+def bytes_of(fill: Callable[[Shop, int], None], count: int, directory: Path) -> int:
+    """Return the size of a store after `count` orders or carts."""
+    with TemporaryDirectory(dir=directory) as scratch:
+        path = Path(scratch, "store.sqlite3")
+        with closing(Shop(path)) as shop:
+            fill(shop, count)
+        return path.stat().st_size
+
+
+async def serve(history: History, directory: Path, seconds: float) -> dict[str, float]:
+    """Start one server on a copy of the store, and return a value for each of the `COLUMNS`."""
+    servers = servers_on(store_of(history), 1, directory)
+    began = perf_counter()
+    async with servers, servers.client("shop") as inventory:
+        running, books = Running(servers, inventory), Books(history.orders)
+        (pid,) = running.pids
+        return {
+            "start_s": perf_counter() - began,
+            "started_mb": resident_bytes(pid) / MEGABYTE,
+            "order_us": (await books.run(running, USUAL, seconds)).servers_us,
+            "cart_us": (await books.run(running, CHECKOUT, seconds)).servers_us,
+            "peak_mb": peak_bytes(pid) / MEGABYTE,
+        }
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
-    levels, found = options.levels or LEVELS, {}
-    async with make_servers(options) as servers:
-        found["MB of distinv web, empty"], _ = await web_figures(servers)
-        held = await memory.fill(servers, levels)
-        found["MB of a server, empty"] = max(held.empty) / MEGABYTE
-        found["MB of distinv web, full"], found["s until it shows the page"] = await web_figures(
-            servers
-        )
-        size = await store_bytes(servers)
-        found["bytes for an item with a level"] = size / levels
-        for lines in (1, 20):
-            await sell(servers, levels // 2, lines, levels)
-            before, size = size, await store_bytes(servers)
-            found[f"bytes for an order, lines: {lines}"] = (size - before) / (levels // 2)
-        on_disk = sum(path.stat().st_size for path in servers.directory.rglob("*"))
-        found["MB of disk beside the store"] = (on_disk / options.servers - size) / MEGABYTE
-        found["MB of a server, full"] = (
-            max(resident_bytes(each.pid or 0) for each in servers.running) / MEGABYTE
-        )
-    return {"sizing": found}
+    largest = options.orders or ORDERS
+    histories = [History(max(1, largest // part), options.cache) for part in (100, 10, 1)]
+    rows: list[dict[str, Any]] = [
+        {"orders": each.orders, "bytes": store_of(each).stat().st_size} for each in histories
+    ]
+    rounds: list[list[dict[str, float]]] = [[] for _ in histories]
+    for _ in range(options.curve_rounds):
+        for history, found in zip(histories, rounds):
+            with TemporaryDirectory(dir=options.directory) as directory:
+                found.append(await serve(history, Path(directory), options.seconds))
+    for history, row, found in zip(histories, rows, rounds):
+        row |= {name: summary([each[name] for each in found]) for name in COLUMNS}
+        if history.orders <= MAINTAINED_MAX:
+            with TemporaryDirectory(dir=options.directory) as directory:
+                servers_on(store_of(history), 1, Path(directory))
+                row["maintenance"] = await maintenance.measure(Path(directory, "server-1"))
+    count = histories[0].orders
+    empty = bytes_of(Shop.check_out, 0, options.cache)
+    shapes = {
+        name: round((bytes_of(fill, count, options.cache) - empty) / count)
+        for name, fill in SHAPES.items()
+    }
+    return {"sizing": {"rows": rows, "shapes": shapes, "shapes_of": count}}
 
 
 def succeeded(found: dict[str, Any]) -> bool:
@@ -86,5 +98,29 @@ def succeeded(found: dict[str, Any]) -> bool:
 
 
 def show(found: dict[str, Any]) -> None:
-    for name, value in found["sizing"].items():
-        print(f"{name:<36}{value:>9,.1f}")
+    data = found["sizing"]
+    print(
+        f"Measured on one server. All orders have {LINES} lines, a reference and a live key.\n"
+        "µs: the server's CPU time, with 64 callers. MB under load: the peak within a round.\n"
+    )
+    print(f"{'orders':>12}{'store MB':>10}{'bytes each':>12}", end="")
+    print("".join(f"{title:>20}" for title in COLUMNS.values()))
+    for row in data["rows"]:
+        print(f"{row['orders']:>12,}{row['bytes'] / MEGABYTE:>10,.0f}", end="")
+        print(f"{row['bytes'] / row['orders']:>12,.0f}", end="")
+        print("".join(f"{show_figures(row[name]):>20}" for name in COLUMNS))
+    print()
+    maintained = [row for row in data["rows"] if "maintenance" in row]
+    for row in maintained:
+        print(f"{row['orders']:>12,} orders: {maintenance.show(row['maintenance'])}")
+    print(f"\nBytes on disk, measured over {data['shapes_of']:,} of each:")
+    for name, size in data["shapes"].items():
+        print(f"{size:>12,}  {name}")
+    last = data["rows"][-1]
+    print(f"\nExtrapolated linearly to {EXTRAPOLATED:,} orders, not measured:")
+    size = last["bytes"] * EXTRAPOLATED / last["orders"]
+    print(f"{size / MEGABYTE:>12,.0f}  MB of store, from {last['orders']:,} orders")
+    for row in maintained[-1:]:
+        for name, cost in row["maintenance"].items():
+            minutes = cost["s"] / 60 * EXTRAPOLATED / row["orders"]
+            print(f"{minutes:>12,.0f}  minutes for {name}, from {row['orders']:,} orders")

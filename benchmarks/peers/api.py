@@ -17,6 +17,7 @@ from typing import Any, Generic, Literal, Protocol, TypeAlias, TypeVar
 import anyio
 from attrs import define, field, frozen
 
+from benchmarks.history import History, Order
 from benchmarks.workload import STRIDE
 from distinv.errors import DistinvError
 
@@ -107,14 +108,6 @@ class Peer(System, Protocol):
 # --- Systems that ship orders -------------------------------------------------------------------
 
 
-@frozen
-class Order:
-    key: str
-    """Idempotency key. An order repeated with the same key is shipped once."""
-    skus: Sequence[str]
-    """Distinct SKUs, of which one unit each is ordered."""
-
-
 Ship: TypeAlias = Callable[[int, Order], Awaitable[bool]]
 """A function that ships an order, given the caller's number.
 
@@ -123,10 +116,12 @@ has synced the order.
 """
 
 
-class StockServers(Servers, Protocol):
+class ShippingServers(Servers, Protocol):
     def shipping(self, callers: int, /) -> AbstractAsyncContextManager[Ship]:
         """Provide a `Ship` function for `callers` concurrent callers until the context exits."""
 
+
+class StockServers(ShippingServers, Protocol):
     async def receive(self, stock: Mapping[str, int], /) -> None:
         """Create new SKUs with the given stock."""
 
@@ -135,8 +130,13 @@ class StockServers(Servers, Protocol):
 
 
 class StockSystem(System, Protocol):
-    def start(self, directory: Path, /) -> AbstractAsyncContextManager[StockServers]:
-        """Start three servers that store their data in `directory`, with all SKUs stocked."""
+    async def prepare(self, history: History, /) -> None:
+        """Build a store with this history, unless it is in the cache."""
+
+    def start(
+        self, directory: Path, history: History, /
+    ) -> AbstractAsyncContextManager[StockServers]:
+        """Start three servers in `directory`, with all SKUs stocked and the prepared history."""
 
 
 # --- In-process callers -------------------------------------------------------------------------

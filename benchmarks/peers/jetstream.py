@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
+from typing import Any
 
-from benchmarks.peers.api import Promises, Work, calling
+from attrs import define
+
+from benchmarks.history import History, Order
+from benchmarks.peers.api import Load, Promises, Ship, Work, calling
 from benchmarks.peers.programs import (
     HOST,
-    Loadable,
     Program,
+    Programs,
     free_ports,
     missing_dependency,
     program_path,
@@ -26,6 +30,33 @@ listen: "127.0.0.1:{port}"
 jetstream: {{ store_dir: "{directory}", sync_interval: always }}
 cluster: {{ name: compared, listen: "127.0.0.1:{inner}", routes: [{routes}] }}
 """
+
+
+@define(eq=False)
+class Running:
+    programs: Programs
+    stream: Any
+
+    @property
+    def pids(self) -> Sequence[int]:
+        return self.programs.pids
+
+    def load(self, work: Work, callers: int) -> AbstractAsyncContextManager[Load]:
+        publish = self.stream.publish
+        return calling(lambda _, sku: publish(f"stock.{sku}", b"-1", timeout=10), callers, SKUS)
+
+    @asynccontextmanager
+    async def shipping(self, callers: int) -> AsyncIterator[Ship]:
+        """Append one-line orders as messages. The key is the message id, and nothing is checked."""
+
+        async def append(_: int, order: Order) -> bool:
+            (sku,) = order.skus
+            headers = {"Nats-Msg-Id": order.key} if order.key else None
+            body = b"-1" + order.reference.encode()
+            await self.stream.publish(f"stock.{sku}", body, timeout=10, headers=headers)
+            return True
+
+        yield append
 
 
 class JetStream:
@@ -46,7 +77,10 @@ class JetStream:
         return missing_dependency(["nats-server"], ["nats"])
 
     @asynccontextmanager
-    async def start(self, directory: Path) -> AsyncIterator[Loadable]:
+    async def start(
+        self, directory: Path, history: History | None = None
+    ) -> AsyncIterator[Running]:
+        """Start three servers. The stream is always empty, which favors JetStream."""
         import nats
 
         ports = free_ports(6)
@@ -87,9 +121,4 @@ class JetStream:
             await until(made, "JetStream did not create the stream")
             address = f"nats://{HOST}:{ports[leading[-1]]}"
             async with await nats.connect(address) as client:
-                publish = client.jetstream().publish
-
-                async def append(_: int, sku: str) -> None:
-                    await publish(f"stock.{sku}", b"-1", timeout=10)
-
-                yield Loadable(programs, lambda _, callers: calling(append, callers, SKUS))
+                yield Running(programs, client.jetstream())

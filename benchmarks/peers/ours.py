@@ -9,8 +9,10 @@ from pathlib import Path
 
 from attrs import define
 
+from benchmarks.history import History, Order
 from benchmarks.load import read, stock_up, update
-from benchmarks.peers.api import Load, Order, Promises, Ship, Work, calling
+from benchmarks.peers.api import Load, Promises, Ship, Work, calling
+from benchmarks.stores import arguments_of, servers_on, store_of
 from benchmarks.workload import SKUS
 from distinv import InventoryClient, calls
 from distinv.errors import InsufficientStock
@@ -33,11 +35,16 @@ class Running:
 
     @asynccontextmanager
     async def shipping(self, callers: int) -> AsyncIterator[Ship]:
-        ship = self.inventory.ship
+        inventory = self.inventory
 
         async def ship_order(_: int, order: Order) -> bool:
             try:
-                await ship(dict.fromkeys(order.skus, 1), idempotency_key=order.key)
+                if order.checkout:
+                    reservation = await inventory.reserve(**arguments_of(order))
+                    await inventory.commit(reservation)
+                    await inventory.fulfill(reservation)
+                else:
+                    await inventory.ship(**arguments_of(order))
             except InsufficientStock:
                 return False
             return True
@@ -78,13 +85,18 @@ class Distinv:
     def missing(self) -> str:
         return ""
 
+    async def prepare(self, history: History) -> None:
+        store_of(history)
+
     @asynccontextmanager
-    async def start(self, directory: Path) -> AsyncIterator[Running]:
-        async with (
-            ServerProcesses(
-                3, cluster="compared", directory=directory, log_level="warning"
-            ) as servers,
-            servers.client("callers") as inventory,
-        ):
-            await stock_up(inventory)
+    async def start(
+        self, directory: Path, history: History | None = None
+    ) -> AsyncIterator[Running]:
+        if history is None:
+            servers = ServerProcesses(3, directory=directory, log_level="warning")
+        else:
+            servers = servers_on(store_of(history), 3, directory)
+        async with servers, servers.client("callers") as inventory:
+            if history is None:
+                await stock_up(inventory)
             yield Running(servers, inventory)

@@ -12,13 +12,15 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from signal import Signals
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import anyio
-from attrs import define, frozen
+from attrs import astuple, define, frozen
 
 from benchmarks.contexts import entered
-from benchmarks.peers.api import Order, PeerFailed, Promises, Ship
+from benchmarks.history import History, Order, building
+from benchmarks.peers.api import PeerFailed, Promises, Ship
 from benchmarks.peers.programs import (
     HOST,
     Program,
@@ -49,7 +51,7 @@ SETTINGS = {
         "on",
         "the standby must sync the commit, not just receive it (the default)",
     ),
-    "shared_buffers": ("512MB", "keeps all data in memory"),
+    "shared_buffers": ("1GB", "keeps all data in memory"),
     "max_wal_size": ("4GB", "avoids checkpoints during a measurement"),
     "checkpoint_timeout": ("30min", "avoids checkpoints during a measurement"),
     "random_page_cost": (
@@ -63,14 +65,36 @@ SETTINGS = {
     ),
 }
 """Explicit server settings, each with its value and the reason for it."""
+BUILDING = {
+    "fsync": "off",
+    "full_page_writes": "off",
+    "max_wal_size": "64MB",
+    "shared_buffers": "1GB",
+}
+"""Settings of the server that builds a history. They leave little log to copy."""
+RECENT = 20
+"""One in this many past orders is added after each start, instead of being in the cached copy.
+
+The first change to a page after a checkpoint logs the whole page. These orders change nearly every
+page of the key index, so the measured orders run as they would long after a checkpoint.
+"""
+
+
+@frozen
+class Statements:
+    """The SQL of each request. The first two take a key, a reference, SKUs and quantities."""
+
+    ship: str = "select ship($1, $2, $3, $4)"
+    reserve: str = "select reserve($1, $2, $3, $4)"
+    commit: str = "select commit_cart($1)"
+    fulfill: str = "select fulfill($1)"
 
 
 @define(eq=False)
 class Running:
     programs: Programs
     port: int
-    call: str
-    """SQL statement that ships an order, given its key, SKUs and quantities."""
+    statements: Statements
 
     @property
     def pids(self) -> Sequence[int]:
@@ -78,23 +102,32 @@ class Running:
 
     @asynccontextmanager
     async def shipping(self, callers: int) -> AsyncIterator[Ship]:
-        """Ship orders through a pool of connections, each with one prepared statement."""
+        """Ship orders through a pool of connections, each with its prepared statements."""
         from asyncpg import RaiseError
 
-        count = min(callers, CONNECTIONS)
+        count, sql = min(callers, CONNECTIONS), self.statements
         async with entered(connected(self.port) for _ in range(count)) as connections:
-            idle = [await connection.prepare(self.call) for connection in connections]
+            idle = [
+                {text: await connection.prepare(text) for text in astuple(sql)}
+                for connection in connections
+            ]
             turn = asyncio.Semaphore(len(idle))  # Callers are served in FIFO order.
 
             async def ship_order(_: int, order: Order) -> bool:
+                arguments = order.key, order.reference, order.skus, [1] * len(order.skus)
                 async with turn:
-                    call = idle.pop()
+                    prepared = idle.pop()
                     try:
-                        await call.fetchval(order.key, order.skus, [1] * len(order.skus))
+                        if order.checkout:
+                            cart = await prepared[sql.reserve].fetchval(*arguments)
+                            await prepared[sql.commit].fetchval(cart)
+                            await prepared[sql.fulfill].fetchval(cart)
+                        else:
+                            await prepared[sql.ship].fetchval(*arguments)
                     except RaiseError:
                         return False
                     finally:
-                        idle.append(call)
+                        idle.append(prepared)
                 return True
 
             yield ship_order
@@ -111,11 +144,12 @@ class Running:
             return dict(await connection.fetch("select sku, on_hand from stock"))
 
     async def replicated(self) -> bool:
-        """Return whether both standbys are streaming and eligible to confirm commits."""
+        """Return whether both standbys have caught up and are eligible to confirm commits."""
         async with connected(self.port) as connection:
             count = await connection.fetchval(
                 "select count(*) from pg_stat_replication"
                 " where state = 'streaming' and sync_state = 'quorum'"
+                " and replay_lsn = pg_current_wal_flush_lsn()"
             )
         return bool(count == 2)
 
@@ -142,19 +176,49 @@ def owner() -> str:
     return USER if os.geteuid() == 0 else ""
 
 
-async def create(directories: Sequence[Path]) -> None:
-    """Create the same empty database in each directory, since standbys start as copies.
+async def run(*command: str | Path) -> None:
+    """Run a command, and raise PeerFailed if it fails."""
+    done = await anyio.run_process(command, check=False)
+    if done.returncode:
+        raise PeerFailed(f"{command[0]} failed: {done.stderr.decode(errors='replace').strip()}")
 
-    Raise PeerFailed if a command fails.
-    """
-    first, *others = map(str, directories)
-    create = ["--username", USER, "--auth", "trust", "--no-sync", "--no-locale", "--encoding=UTF8"]
-    commands = [[program("initdb"), "--pgdata", first, *create]]
-    commands += [["cp", "--archive", f"{first}/.", other] for other in others]
-    for command in commands:
-        done = await anyio.run_process([*as_user(owner()), *command], check=False)
-        if done.returncode:
-            raise PeerFailed(f"{command[0]} failed: {done.stderr.decode(errors='replace').strip()}")
+
+def server(data: Path, port: int, settings: Mapping[str, str], stop_signal: Signals) -> Program:
+    own = {
+        "listen_addresses": HOST,
+        "port": port,
+        "unix_socket_directories": "",
+        "cluster_name": data.name,  # The primary identifies standbys by this name.
+    }
+    command = [program("postgres"), "-D", str(data)]
+    command += [f"--{setting}={value}" for setting, value in {**settings, **own}.items()]
+    return Program(data.name, command, data.with_suffix(".log"), owner(), stop_signal)
+
+
+async def build(orders: int, target: Path) -> None:
+    """Create a data directory with all SKUs and the first past orders."""
+    with TemporaryDirectory(prefix="peer-") as scratch:
+        if owner():
+            shutil.chown(scratch, owner(), owner())
+        data, (port,) = Path(scratch, "data"), free_ports(1)
+        create = ["--username", USER, "--auth", "trust", "--no-sync", "--no-locale"]
+        await run(*as_user(owner()), program("initdb"), data, *create, "--encoding=UTF8")
+        # SIGINT is a clean shutdown, so the copies start without recovery.
+        with running([server(data, port, BUILDING, Signals.SIGINT)]) as programs:
+            started = Running(programs, port, Statements())
+
+            async def accepts() -> bool:
+                async with connected(port):
+                    return True
+
+            await until(accepts, "PostgreSQL did not start")
+            async with connected(port) as connection:
+                await connection.execute(SCHEMA.read_text("utf-8"))
+                await connection.execute("create extension pg_prewarm")
+                await started.receive(dict.fromkeys(SKUS, PLENTY))
+                await connection.execute("select add_history(0, $1)", orders)
+                await connection.execute("vacuum (freeze, analyze) orders, ledger, stock")
+        await run("cp", "--archive", data, target)
 
 
 @frozen
@@ -162,7 +226,7 @@ class PostgreSql:
     name: str
     title: str
     promises: Promises
-    call: str
+    statements: Statements
 
     def version(self) -> str:
         return version_of(program("postgres"))
@@ -174,39 +238,36 @@ class PostgreSql:
             or missing_dependency(modules=["asyncpg"])
         )
 
+    def _cached(self, history: History) -> Path:
+        return history.path(f"postgresql-{self.version()}", [SCHEMA, Path(__file__)])
+
+    async def prepare(self, history: History) -> None:
+        if not (path := self._cached(history)).exists():
+            with building(path) as partial:
+                await build(history.orders - history.orders // RECENT, partial / "data")
+
     @asynccontextmanager
-    async def start(self, directory: Path) -> AsyncIterator[Running]:
-        ports = free_ports(3)
-        names = ("s0", "s1", "s2")
+    async def start(self, directory: Path, history: History) -> AsyncIterator[Running]:
+        ports, servers = free_ports(3), []
+        settings = {setting: value for setting, (value, _) in SETTINGS.items()}
+        settings["primary_conninfo"] = f"host={HOST} port={ports[0]} user={USER}"
         directory.chmod(0o711)  # The PostgreSQL user must be able to reach its files.
-        for name in names:
-            (directory / name).mkdir(0o700)
-            if owner():
-                shutil.chown(directory / name, owner(), owner())
-        await create([directory / name for name in names])
-        servers = []
-        for name, port in zip(names, ports):
-            settings = {
-                **{setting: value for setting, (value, _) in SETTINGS.items()},
-                "listen_addresses": HOST,
-                "port": port,
-                "unix_socket_directories": "",
-                "cluster_name": name,  # The primary identifies standbys by this name.
-                "primary_conninfo": f"host={HOST} port={ports[0]} user={USER}",
-            }
-            command = [program("postgres"), "-D", str(directory / name)]
-            command += [f"--{setting}={value}" for setting, value in settings.items()]
-            log = directory / f"{name}.log"
+        for number, port in enumerate(ports):
+            data = directory / f"s{number}"
+            await run("cp", "--archive", self._cached(history) / "data", data)
+            if number:
+                (data / "standby.signal").touch()
             # SIGQUIT stops the server immediately but lets it release its shared memory.
-            servers.append(Program(name, command, log, owner(), Signals.SIGQUIT))
-            if port != ports[0]:
-                (directory / name / "standby.signal").touch()
+            servers.append(server(data, port, settings, Signals.SIGQUIT))
         with running(servers) as programs:
-            started = Running(programs, ports[0], self.call)
+            started = Running(programs, ports[0], self.statements)
             await until(started.replicated, "the two PostgreSQL standbys were not streaming")
             async with connected(ports[0]) as connection:
-                await connection.execute(SCHEMA.read_text("utf-8"))
-            await started.receive(dict.fromkeys(SKUS, PLENTY))
+                await connection.execute("select pg_prewarm('orders_pkey')")
+                first = history.orders - history.orders // RECENT
+                await connection.execute("select add_history($1, $2)", first, history.orders)
+            await until(started.replicated, "the two PostgreSQL standbys did not catch up")
+            os.sync()  # Otherwise the kernel would write the copies during the measurement.
             yield started
 
 
@@ -218,7 +279,7 @@ POSTGRESQL = PostgreSql(
         linearizable="updates and reads on the primary; failover requires other software",
         once="yes, by order key",
     ),
-    "select ship($1, $2, $3)",
+    Statements(),
 )
 POSTGRESQL_EARLY = PostgreSql(
     "postgresql-early",
@@ -228,5 +289,9 @@ POSTGRESQL_EARLY = PostgreSql(
         linearizable="updates only; a read may see data that a crash can still undo",
         once="yes, by order key",
     ),
-    "call ship_early($1, $2, $3, null)",
+    Statements(
+        ship="call ship_early($1, $2, $3, $4, null)",
+        reserve="call reserve_early($1, $2, $3, $4, null)",
+        fulfill="call fulfill_early($1)",  # `commit_cart` locks no stock, so it needs no variant.
+    ),
 )

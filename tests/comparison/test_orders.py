@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 import anyio
 import pytest
@@ -14,8 +16,9 @@ from attrs import define, field
 
 from benchmarks import orders, report
 from benchmarks.__main__ import read_options
-from benchmarks.peers.api import Order, Promises, Ship
-from benchmarks.peers.postgresql import POSTGRESQL, POSTGRESQL_EARLY, PostgreSql
+from benchmarks.history import History, Order, past_order
+from benchmarks.peers import STOCK_SYSTEMS
+from benchmarks.peers.api import Promises, Ship
 from benchmarks.workload import PLENTY, SKUS
 
 
@@ -29,7 +32,8 @@ class Fake:
     promises: Promises = field(factory=lambda: Promises("no", "no", "no"))
     pids: Sequence[int] = (os.getpid(),)
     stock: dict[str, int] = field(factory=dict)
-    keys: set[str] = field(factory=set)
+    keys: set[str | None] = field(factory=set)
+    sent: list[Order] = field(factory=list)
 
     def missing(self) -> str:
         return "apt-get install it" if self.flaw == "absent" else ""
@@ -37,17 +41,27 @@ class Fake:
     def version(self) -> str:
         return "1.2"
 
+    async def prepare(self, history: History) -> None:
+        pass
+
     @asynccontextmanager
-    async def start(self, directory: Path) -> AsyncIterator[Fake]:
+    async def start(self, directory: Path, history: History) -> AsyncIterator[Fake]:
         self.stock = dict.fromkeys(SKUS, PLENTY)
         self.keys.clear()
+        for order in map(past_order, range(0 if self.flaw == "empty" else history.orders)):
+            self.keys.add(None if self.flaw == "expired" else order.key)
+            for sku in order.skus:
+                self.stock[sku] -= 1
         yield self
 
     @asynccontextmanager
     async def shipping(self, callers: int) -> AsyncIterator[Ship]:
         async def ship(caller: int, order: Order) -> bool:
             await anyio.sleep(0.003)
-            if order.key in self.keys and self.flaw != "repeats":
+            self.sent.append(order)
+            if order.key in self.keys and not (
+                self.flaw == "repeats" and orders.LAST in order.skus
+            ):
                 return True
             if self.flaw != "oversells" and not all(self.stock[sku] for sku in order.skus):
                 return False
@@ -67,10 +81,22 @@ class Fake:
 
 
 @pytest.fixture
-def run(monkeypatch, run_in_virtual_time):
+def run(monkeypatch, run_in_virtual_time, tmp_path):
     def run(*systems: Fake) -> dict[str, Any]:
         monkeypatch.setattr(orders, "STOCK_SYSTEMS", {system.name: system for system in systems})
-        options = read_options(["orders", "--rounds", "2", "--seconds", "0.01"])
+        options = read_options(
+            [
+                "orders",
+                "--rounds",
+                "2",
+                "--seconds",
+                "0.01",
+                "--orders",
+                "5",
+                "--cache",
+                str(tmp_path),
+            ]
+        )
         return run_in_virtual_time(orders.measure, options)
 
     return run
@@ -99,7 +125,9 @@ def test_every_workload_reports_rates_and_ratios(run, capsys: pytest.CaptureFixt
         ("absent", "apt-get install it"),
         ("repeats", "a repeated order returned a different result"),
         ("oversells", "64 orders were shipped from 30 units"),
-        ("forgets", f"{PLENTY} of {SKUS[0]} are on hand"),
+        ("forgets", f"of {SKUS[0]} are on hand"),
+        ("empty", "the stock does not reflect 5 past orders"),
+        ("expired", "a past order was shipped again"),
     ],
 )
 def test_system_that_fails_the_order_check_is_excluded_from_the_comparison(
@@ -111,6 +139,14 @@ def test_system_that_fails_the_order_check_is_excluded_from_the_comparison(
     assert not orders.succeeded(found)
 
 
+def test_orders_have_random_keys_and_a_reference(run) -> None:
+    run(system := Fake("distinv"))
+    new = [order for order in system.sent if order.reference > past_order(4).reference]
+    assert {UUID(order.key).version for order in new} == {4}
+    assert {order.checkout for order in new} == {False, True}
+    assert all(order.reference for order in system.sent)
+
+
 def test_baskets_are_deterministic_and_have_distinct_skus() -> None:
     for workload in orders.WORKLOADS:
         baskets = workload.baskets()
@@ -119,25 +155,35 @@ def test_baskets_are_deterministic_and_have_distinct_skus() -> None:
         assert len({sku for basket in baskets for sku in basket}) <= workload.skus
 
 
-@pytest.mark.parametrize("system", [POSTGRESQL, POSTGRESQL_EARLY], ids=lambda each: each.name)
-def test_postgresql_orders_are_atomic_and_idempotent(
-    system: PostgreSql,
-) -> None:
+@pytest.fixture(scope="module")
+def history(tmp_path_factory: pytest.TempPathFactory) -> History:
+    return History(100, tmp_path_factory.mktemp("cache"))
+
+
+@pytest.mark.parametrize("name", STOCK_SYSTEMS)
+def test_systems_have_the_same_history_and_ship_atomically(name: str, history: History) -> None:
+    system = STOCK_SYSTEMS[name]
     if system.missing():
         pytest.skip(system.missing())
+    past = [past_order(number) for number in range(history.orders)]
+    sold = Counter(sku for order in past for sku in order.skus)
 
     async def use() -> None:
+        await system.prepare(history)
         async with (
             anyio.TemporaryDirectory(prefix="peer-") as directory,
-            system.start(Path(directory)) as servers,
+            system.start(Path(directory), history) as servers,
             servers.shipping(2) as ship,
         ):
-            await servers.receive({"LAST": 1})
+            assert [await ship(0, past[0]), await ship(0, past[-1])] == [True, True]
+            assert await servers.on_hand() == {sku: PLENTY - sold[sku] for sku in SKUS}
+            await servers.receive({"LAST": 2})
             first = Order("first", ("LAST", SKUS[0]))
             assert [await ship(0, first), await ship(1, first)] == [True, True]
+            assert await ship(0, Order("cart", ("LAST", SKUS[0]), checkout=True))
             assert not await ship(0, Order("second", (SKUS[0], "LAST")))
-            assert not await ship(0, Order("third", (SKUS[0], "UNKNOWN")))
+            assert not await ship(0, Order("second cart", (SKUS[0], "LAST"), checkout=True))
             stock = await servers.on_hand()
-            assert (stock["LAST"], stock[SKUS[0]]) == (0, PLENTY - 1)
+            assert (stock["LAST"], stock[SKUS[0]]) == (0, PLENTY - sold[SKUS[0]] - 2)
 
     anyio.run(use)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from benchmarks import gap, ratios, report
+from benchmarks import gap, goals, ratios, report
 from benchmarks.__main__ import main, read_options
 from benchmarks.gap import Kill
 from benchmarks.parts import PARTS
@@ -25,16 +25,15 @@ def sample_results() -> dict[str, Any]:
     """Return sample results for the gap benchmark and one curve."""
     names = ("per_s", "p50_ms", "p99_ms", "servers_us")
     kills = [Kill(gap_ms, 20, [100, 0, 100]) for gap_ms in (150, 900, 160)]
+    machine = {"cores": 2, "cpu": "a processor", "python": "3.11", "system": "Linux"}
+    run = {
+        "date": "2026-01-01",
+        "commit": "abc1234",
+        "machine": machine | {"fdatasync_us": 100, "load_average": 0.5},
+        "settings": {"quick": True},
+    }
     return {
-        "machine": {
-            "cores": 2,
-            "cpu": "a processor",
-            "python": "3.11",
-            "system": "Linux",
-            "fdatasync_us": 100,
-            "load_average": 0.5,
-        },
-        "settings": {"quick": True, "parts": ["gap", "loss", "lines"]},
+        "runs": dict.fromkeys(["gap", "lines", "loss"], run),
         "failed": {"lines": "server-1 ended with status 1"},
         "write_gap_ms": {
             "kills": 3,
@@ -71,6 +70,51 @@ def test_report_writes_markdown_and_json(tmp_path: Path) -> None:
     assert "skipped etcd: not installed" in page
     assert "## Packet loss (`loss`)" in page
     assert "lines FAILED: server-1 ended with status 1" in page
+
+
+def test_rerun_replaces_only_the_parts_that_succeeded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(report, "plot", lambda results, directory: "")
+    old = sample_results()
+    report.write(old, tmp_path)
+    run = old["runs"]["gap"] | {"date": "2026-02-02", "commit": "def5678"}
+    new = {
+        "runs": dict.fromkeys(["lines", "gap", "calls"], run),
+        "failed": {"gap": "no leader", "calls": "no files"},
+        "lines": old["loss"],
+    }
+    report.write(new, tmp_path)
+    stored = json.loads((tmp_path / "report.json").read_text())
+    assert {name: run["commit"] for name, run in stored["runs"].items()} == {
+        "gap": "abc1234",
+        "lines": "def5678",
+        "loss": "abc1234",
+        "calls": "def5678",
+    }
+    assert stored["failed"] == {"calls": "no files"}
+    assert stored["write_gap_ms"] == old["write_gap_ms"]
+    page = (tmp_path / "report.md").read_text()
+    assert "(`loss`)\n\nMeasured on 2026-01-01 at commit abc1234" in page
+    assert "(`lines`)\n\nMeasured on 2026-02-02 at commit def5678" in page
+
+
+@pytest.mark.parametrize(
+    ("orders", "ratio", "verdicts"),
+    [
+        (1_000_000, 3, ["met", "**missed**"]),
+        (1_000_000, 1.5, ["**missed**", "met"]),
+        (999_999, 3, ["too few orders"] * 2),
+    ],
+)
+def test_goals_are_judged_only_at_full_size(orders: int, ratio: float, verdicts: list[str]) -> None:
+    rows = [
+        {"what": "64 callers", "peer": "postgresql", "times_per_s": figures(ratio)},
+        {"what": "1 caller", "peer": "postgresql", "times_p50": figures(ratio)},
+    ]
+    _, _, *lines = goals.markdown({"orders": {"history": orders, "rows": rows}})
+    assert [line.split("|")[-2].strip() for line in lines] == verdicts
+    assert goals.markdown(sample_results()) == []
 
 
 def test_report_without_matplotlib_says_how_to_install_it(

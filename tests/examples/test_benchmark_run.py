@@ -12,7 +12,7 @@ import anyio
 import pytest
 
 from benchmarks import __main__ as benchmarks
-from benchmarks import gap, load, rates, rolling, web
+from benchmarks import gap, goals, load, long_day, rates, rolling, sizing, web
 from distinv.testing.processes import ServerProcesses
 
 ROOT = Path(__file__).parents[2]
@@ -45,7 +45,7 @@ def test_rate_and_memory_benchmarks_report_figures(run: Run) -> None:
         *("updates", "reads", "memory", "--seconds", "0.1", "--callers", "4", "--levels", "1000"),
         *("--servers", "1"),
     )
-    assert found["machine"]["cores"] == os.cpu_count()
+    assert found["runs"]["updates"]["machine"]["cores"] == os.cpu_count()
     rows = {(row["what"], row["callers"]): row for row in found["rates"]}
     assert rows.keys() == {("updates", 4), ("linearizable reads", 64)}
     for row in rows.values():  # On a busy machine, no call may complete in such a short round.
@@ -98,6 +98,31 @@ def test_rolling_restart_fails_no_calls(run: Run) -> None:
     assert (found["failed_count"], found["rounds"], found["transfers"]) == (0, 1, 1)
     assert found["answered"] > 0
     assert len(found["digests"]) == 1
+
+
+def test_long_day_reports_every_stretch_and_the_maintenance(run: Run) -> None:
+    found = run("long-day", "--orders", "300")
+    assert [row["orders"] for row in found["long_day"]["rows"]] == list(range(10, 301, 10))
+    assert list(found["long_day"]["maintenance"]) == ["backup", "verify", "restore"]
+    assert all(cost["peak_mb"] > 10 for cost in found["long_day"]["maintenance"].values())
+    long_day.show(found)
+    assert "300 orders without a pause" in goals.markdown(found)[2]
+
+
+@pytest.mark.sweep
+def test_sizing_separates_measured_from_extrapolated_figures(
+    run: Run, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(sizing, "MAINTAINED_MAX", 10)
+    found = run("sizing", "--orders", "1000", "--seconds", "0.5")
+    rows = found["sizing"]["rows"]
+    assert [(row["orders"], "maintenance" in row) for row in rows] == [
+        (10, True),
+        (100, False),
+        (1_000, False),
+    ]
+    sizing.show(found)
+    assert "minutes for verify, from 10 orders" in capfd.readouterr().out
 
 
 @pytest.mark.parametrize("streams", [20, pytest.param(1_000, marks=pytest.mark.sweep)])
