@@ -6,6 +6,7 @@ import sqlite3
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import anyio
@@ -13,10 +14,19 @@ import pytest
 from attrs import evolve
 from cluster_kit import eventually
 
-from distinv import ConfigError, InventoryStore, PermissionDenied, Rejected, StorageError, new_key
+from distinv import (
+    ConfigError,
+    InventoryStore,
+    PermissionDenied,
+    Rejected,
+    StorageError,
+    calls,
+    new_key,
+)
 from distinv.api.store import StoreBackend
 from distinv.config import SECOND, Limits
 from distinv.credentials import make_claims
+from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.state.horizon import NEVER
 from distinv.runtime.backup import restore
 from distinv.runtime.download import download_backup
@@ -117,6 +127,21 @@ def test_damaged_store_is_not_archived(store: Path, tmp_path: Path) -> None:
     with pytest.raises(StorageError, match="no history was removed"):
         archive_store(store, new_year(2022), tmp_path / "old")
     assert not (tmp_path / "old").exists()
+
+
+@pytest.mark.skipif(sqlite3.sqlite_version_info < (3, 27), reason="needs VACUUM INTO")
+def test_copies_leave_out_the_freed_space(tmp_path: Path) -> None:
+    store, copy = tmp_path / "shop.db", tmp_path / "copy"
+    with InventoryStore(store, clock=lambda: SECOND) as opened:
+        opened.put_item("MUG")
+        for _ in range(3):
+            notes = [Random(each).randbytes(1_000).hex() for each in range(50)]
+            opened.execute([calls.receive({"MUG": 1}, note=note) for note in notes])
+    archive_store(store, new_year(2021), tmp_path / "old")
+    with InventoryStore(store):
+        copy_store(store, copy)
+    assert copy.stat().st_size < store.stat().st_size * 3 // 4
+    assert (verify(copy).seq, verify(copy).problems) == (5, ())
 
 
 def test_restore_until_starts_from_the_opening_balances(store: Path, tmp_path: Path) -> None:

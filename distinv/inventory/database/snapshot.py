@@ -38,6 +38,8 @@ DIGEST_BYTES = 16
 _STEP_PAGES = 256
 """Pages copied per step: one megabyte, or a few milliseconds of CPU time."""
 _PAUSE_S = 0.002
+_VACUUM_SINCE = (3, 27)
+"""The first SQLite version with `VACUUM INTO`."""
 
 _FORMAT_VERSIONS = slice(18, 20)
 """Position of the bytes in a SQLite file header that indicate WAL mode (2 means on, 1 means
@@ -162,12 +164,31 @@ def snapshot_of(data: bytes, state: StoreState) -> SnapshotBytes:
 def _copy(store: str, path: Path) -> None:
     def copy(source: sqlite3.Connection) -> None:
         path.unlink(missing_ok=True)
+        if _is_worth_compacting(source):
+            _copy_compacted(source, path)
+            return
         with closing(sqlite3.connect(path, isolation_level=None)) as target:
             target.execute("PRAGMA journal_mode = OFF")  # An incomplete copy is discarded.
             target.execute("PRAGMA synchronous = OFF")  # Sync only the complete copy.
             source.backup(target, pages=_STEP_PAGES, progress=_pause)
 
     read_store(Path(store), copy)
+
+
+def _is_worth_compacting(database: sqlite3.Connection) -> bool:
+    """Return whether archiving has left over a quarter of the file unused."""
+    (pages,) = database.execute("PRAGMA page_count").fetchone()
+    (free,) = database.execute("PRAGMA freelist_count").fetchone()
+    has_archived = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'opening'").fetchone()
+    return bool(has_archived and 4 * free > pages and sqlite3.sqlite_version_info >= _VACUUM_SINCE)
+
+
+def _copy_compacted(source: sqlite3.Connection, path: Path) -> None:
+    """Copy only the used pages. The statement reads one consistent state in its own transaction."""
+    report("copying the store")
+    source.execute("COMMIT")
+    source.execute("PRAGMA synchronous = OFF")  # The copy inherits this setting.
+    source.execute("VACUUM INTO ?", (str(path.absolute()),))
 
 
 def _pause(status: int, remaining: int, total: int) -> None:
