@@ -33,6 +33,7 @@ from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
 
@@ -213,6 +214,25 @@ def test_protocol_2_watch_stops_before_the_horizon_and_skips_the_command(
     for after in (seq - 1, f"0.{seq}.0.1"):
         with pytest.raises(WatchCompacted):
             read(after)
+
+
+def test_snapshot_with_removed_rows_continues_an_older_store() -> None:
+    """On a shared log, a snapshot that does not continue the store means that history was lost."""
+    log, older, snapshots = Log(), StateMachine(), MemorySnapshots(Limits())
+    log.set_voters()
+    log.append(ClusterSettings(3, encode_limits(Limits(), 3)))
+    log.send(log.open(), 1, calls.put_item("A"))
+    log.replay(older)
+    log.now_us += WEEK_US
+    log.send(log.open(2), 1, Call((operation(log.machine, 1),), None, receipt_of))
+    log.now_us += DAY_US
+    log.append()
+    snapshot = log.machine.snapshot_writer(Path())()
+    snapshots.begin(snapshot.head)
+    snapshots.write(0, snapshot.read(0, snapshot.size_bytes))
+    snapshots.verify(snapshot.head)
+    assert log.machine.last_record(1) is None
+    assert snapshots.continues(older)
 
 
 def test_servers_agree_whatever_their_blocks_and_restarts(tmp_path: Path) -> None:
