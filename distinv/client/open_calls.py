@@ -42,12 +42,18 @@ class OpenCall(Protocol):
 class OpenCalls:
     """Registry of pending calls, which completes each call at most once."""
 
-    __slots__ = ("_compact_at", "_deadlines", "_next", "completions", "open")
+    __slots__ = ("_compact_at", "_deadlines", "_latest", "_next", "completions", "open")
 
     def __init__(self) -> None:
         self.open: dict[int, OpenCall] = {}
         """Pending calls by id, oldest first."""
         self._deadlines: list[tuple[int, int]] = []
+        """Heap of (deadline, id), for the calls that may expire before an older call.
+
+        Calls usually have the same timeout. They then expire oldest first, and need no entry.
+        """
+        self._latest = 0
+        """Latest deadline of any call since `open` was last empty."""
         self.completions: list[Completion] = []
         """Completions in order of occurrence. The consumer clears the list."""
         self._next = 1
@@ -60,7 +66,11 @@ class OpenCalls:
         """Register a call, and assign and return its id."""
         call.id = self._next
         self._next += 1
+        in_order = call.deadline >= self._latest or not self.open
         self.open[call.id] = call
+        if in_order:
+            self._latest = call.deadline
+            return call.id
         heappush(self._deadlines, (call.deadline, call.id))
         if len(self._deadlines) > self._compact_at:
             self._deadlines = [(item.deadline, item.id) for item in self.open.values()]
@@ -99,12 +109,19 @@ class OpenCalls:
 
     def expire(self, now: int) -> None:
         """Expire every call whose deadline has passed."""
-        while (first := self.first_deadline()) is not None and first <= now:
-            call = self.open[heappop(self._deadlines)[1]]
+        while (call := self._first()) is not None and call.deadline <= now:
             call.expire(now)
 
     def first_deadline(self) -> int | None:
+        call = self._first()
+        return None if call is None else call.deadline
+
+    def _first(self) -> OpenCall | None:
+        """Return the call that expires first."""
         deadlines, still_open = self._deadlines, self.open
         while deadlines and deadlines[0][1] not in still_open:
             heappop(deadlines)
-        return deadlines[0][0] if deadlines else None
+        oldest = next(iter(still_open.values()), None)
+        if oldest is not None and deadlines and deadlines[0][0] < oldest.deadline:
+            return still_open[deadlines[0][1]]
+        return oldest
