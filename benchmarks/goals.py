@@ -10,6 +10,7 @@ from attrs import frozen
 from benchmarks import history, keyed, long_day, orders
 from benchmarks.figures import Figures, show_figures, summary
 from benchmarks.orders import Workload
+from benchmarks.sizing import largest_real
 
 FLAT = 1.1
 """Memory counts as flat if the second half of the long day raises it by at most this factor."""
@@ -76,7 +77,7 @@ def _of_long_day(data: dict[str, Any]) -> Iterator[Goal]:
 
 
 def _of_sizing(data: dict[str, Any]) -> Iterator[Goal]:
-    row = data["rows"][-1]
+    row = largest_real(data["rows"])
     size = round(row["bytes"] / row["orders"])
     yield Goal("Bytes on disk per three-line order with its key", size, at_most=150)
 
@@ -95,5 +96,5 @@ def markdown(results: dict[str, Any]) -> list[str]:
     if data := results.get("long_day"):
         add(_of_long_day(data), data["orders"], long_day.ORDERS)
     if data := results.get("sizing"):
-        add(_of_sizing(data), data["rows"][-1]["orders"])
+        add(_of_sizing(data), largest_real(data["rows"])["orders"])
     return lines and ["| Measurement | Result | Goal | Verdict |", "|---|---|---|---|", *lines]

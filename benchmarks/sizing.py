@@ -1,8 +1,9 @@
 """Measures what a history of orders costs in disk space, memory and time.
 
-Stores of three sizes are built in this process (see `stores.py`). In each round, one server starts
-on each store and takes orders and carts. Backup, verify and restore are measured only up to
-`MAINTAINED_MAX` orders, because they read the whole history.
+Stores of three sizes are built in this process (see `stores.py`). A fourth, ten times as large, is
+mostly synthetic (see `padding.py`). In each round, one server starts on each store and takes orders
+and carts. Backup, verify and restore are measured only up to `MAINTAINED_MAX` orders, because they
+read the whole history.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from benchmarks.history import LINES, History
 from benchmarks.machine import peak_bytes, resident_bytes
 from benchmarks.orders import CHECKOUT, Books, Workload
 from benchmarks.peers.ours import Running
-from benchmarks.stores import Shop, servers_on, store_of
+from benchmarks.stores import Shop, padded_store_of, servers_on, store_of
 
 ORDERS = 10_000_000
 MAINTAINED_MAX = 1_000_000
@@ -51,12 +52,12 @@ def bytes_of(fill: Callable[[Shop, int], None], count: int, directory: Path) -> 
         return path.stat().st_size
 
 
-async def serve(history: History, directory: Path, seconds: float) -> dict[str, float]:
+async def serve(store: Path, orders: int, directory: Path, seconds: float) -> dict[str, float]:
     """Start one server on a copy of the store, and return a value for each of the `COLUMNS`."""
-    servers = servers_on(store_of(history), 1, directory)
+    servers = servers_on(store, 1, directory)
     began = perf_counter()
     async with servers, servers.client("shop") as inventory:
-        running, books = Running(servers, inventory), Books(history.orders)
+        running, books = Running(servers, inventory), Books(orders)
         (pid,) = running.pids
         return {
             "start_s": perf_counter() - began,
@@ -70,17 +71,21 @@ async def serve(history: History, directory: Path, seconds: float) -> dict[str, 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
     largest = options.orders or ORDERS
     histories = [History(max(1, largest // part), options.cache) for part in (100, 10, 1)]
+    stores = [store_of(each) for each in histories]
+    histories.append(History(10 * largest, options.cache))
+    stores.append(padded_store_of(histories[-1], real=histories[1].orders // 4))
     rows: list[dict[str, Any]] = [
-        {"orders": each.orders, "bytes": store_of(each).stat().st_size} for each in histories
+        {"orders": each.orders, "bytes": store.stat().st_size, "synthetic": store == stores[-1]}
+        for each, store in zip(histories, stores)
     ]
     rounds: list[list[dict[str, float]]] = [[] for _ in histories]
     for _ in range(options.curve_rounds):
-        for history, found in zip(histories, rounds):
+        for history, store, found in zip(histories, stores, rounds):
             with TemporaryDirectory(dir=options.directory) as directory:
-                found.append(await serve(history, Path(directory), options.seconds))
+                found.append(await serve(store, history.orders, Path(directory), options.seconds))
     for history, row, found in zip(histories, rows, rounds):
         row |= {name: summary([each[name] for each in found]) for name in COLUMNS}
-        if history.orders <= MAINTAINED_MAX:
+        if history.orders <= MAINTAINED_MAX and not row["synthetic"]:
             with TemporaryDirectory(dir=options.directory) as directory:
                 servers_on(store_of(history), 1, Path(directory))
                 row["maintenance"] = await maintenance.measure(Path(directory, "server-1"))
@@ -91,6 +96,10 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
         for name, fill in SHAPES.items()
     }
     return {"sizing": {"rows": rows, "shapes": shapes, "shapes_of": count}}
+
+
+def largest_real(rows: list[dict[str, Any]]) -> dict[str, Any]:
+    return [row for row in rows if not row["synthetic"]][-1]
 
 
 def succeeded(found: dict[str, Any]) -> bool:
@@ -109,14 +118,14 @@ def show(found: dict[str, Any]) -> None:
         print(f"{row['orders']:>12,}{row['bytes'] / MEGABYTE:>10,.0f}", end="")
         print(f"{row['bytes'] / row['orders']:>12,.0f}", end="")
         print("".join(f"{show_figures(row[name]):>20}" for name in COLUMNS))
-    print()
+    print("\nThe last store's history is synthetic, so its size is only approximate.\n")
     maintained = [row for row in data["rows"] if "maintenance" in row]
     for row in maintained:
         print(f"{row['orders']:>12,} orders: {maintenance.show(row['maintenance'])}")
     print(f"\nBytes on disk, measured over {data['shapes_of']:,} of each:")
     for name, size in data["shapes"].items():
         print(f"{size:>12,}  {name}")
-    last = data["rows"][-1]
+    last = largest_real(data["rows"])
     print(f"\nExtrapolated linearly to {EXTRAPOLATED:,} orders, not measured:")
     size = last["bytes"] * EXTRAPOLATED / last["orders"]
     print(f"{size / MEGABYTE:>12,.0f}  MB of store, from {last['orders']:,} orders")

@@ -17,6 +17,7 @@ from typing import Any
 
 import distinv.inventory
 from benchmarks.history import LINES, History, Order, building, past_order
+from benchmarks.padding import pad
 from benchmarks.workload import PLENTY, SKUS
 from distinv import calls
 from distinv._util.entropy import random_id
@@ -47,8 +48,8 @@ class Shop:
         self._machine = StateMachine(str(path))
         self._number = 0
         if protocol > 1:
-            self._apply([ClusterSettings(protocol)])
-        self._session = self._apply([OpenCommand(1, "shop")])[0].session
+            _apply(self._machine, [ClusterSettings(protocol)])
+        self._session = _apply(self._machine, [OpenCommand(1, "shop")])[0].session
         self._run([calls.put_item(sku) for sku in SKUS])
         self._run([calls.receive(dict.fromkeys(SKUS, PLENTY))])
 
@@ -74,22 +75,23 @@ class Shop:
     def _run(self, commands: Sequence[Call[Any]]) -> None:
         first = self._number + 1
         self._number += len(commands)
-        self._apply(
+        _apply(
+            self._machine,
             [
                 SessionCommand(self._session, number, first, command.encode())
                 for number, command in enumerate(commands, first)
-            ]
+            ],
         )
 
-    def _apply(self, batch: list[LogCommand]) -> list[Applied]:
-        machine = self._machine
-        now_us = max(machine.time_us, time.time_ns() // 1_000)
-        payload = encode_batch(batch)
-        entry = make_entry(machine.position, NO_BALLOT, now_us, EntryKind.COMMANDS, payload)
-        applied = machine.apply(entry, build_results=False)
-        if machine.flush_due:
-            machine.flush()  # SQLite's own checkpoints suffice, because no caller waits.
-        return applied
+
+def _apply(machine: StateMachine, batch: list[LogCommand]) -> list[Applied]:
+    now_us = max(machine.time_us, time.time_ns() // 1_000)
+    payload = encode_batch(batch)
+    entry = make_entry(machine.position, NO_BALLOT, now_us, EntryKind.COMMANDS, payload)
+    applied = machine.apply(entry, build_results=False)
+    if machine.flush_due:
+        machine.flush()  # SQLite's own checkpoints suffice, because no caller waits.
+    return applied
 
 
 def _batches(numbers: range, lines: int) -> Iterator[list[Order]]:
@@ -111,14 +113,31 @@ def store_of(history: History, protocol: int = PROTOCOL_VERSIONS[1], keyless: in
 
     The first `keyless` orders have no key.
     """
-    sources = [Path(__file__), *Path(distinv.inventory.__file__).parent.rglob("*.py")]
-    # Keys expire, so a store is used only on the day on which it was built.
-    path = history.path(f"distinv-{date.today()}-{protocol}-{keyless}", sources)
+    path = _cached(history, f"{protocol}-{keyless}")
     if not path.exists():
         with building(path) as partial, closing(Shop(partial / STORE_FILE, protocol)) as shop:
             shop.sell(range(keyless), keys=False)
             shop.sell(range(keyless, history.orders))
     return path / STORE_FILE
+
+
+def padded_store_of(history: History, real: int) -> Path:
+    """Like `store_of`, but all orders except the last `real` are synthetic; see `padding`."""
+    path = _cached(history, f"padded-{real}")
+    if not path.exists():
+        with building(path) as partial:
+            with closing(StateMachine(str(partial / STORE_FILE))) as machine:
+                _apply(machine, [ClusterSettings(PROTOCOL_VERSIONS[1])])
+            pad(partial / STORE_FILE, history.orders - real)
+            with closing(Shop(partial / STORE_FILE)) as shop:
+                shop.sell(range(history.orders - real, history.orders))
+    return path / STORE_FILE
+
+
+def _cached(history: History, variant: str) -> Path:
+    sources = [Path(__file__), *Path(distinv.inventory.__file__).parent.rglob("*.py")]
+    # Keys expire, so a store is used only on the day on which it was built.
+    return history.path(f"distinv-{date.today()}-{variant}", sources)
 
 
 def servers_on(store: Path, count: int, directory: Path, **options: Any) -> ServerProcesses:

@@ -120,7 +120,9 @@ def test_sizing_separates_measured_from_extrapolated_figures(
         (10, True),
         (100, False),
         (1_000, False),
+        (10_000, False),
     ]
+    assert sizing.largest_real(rows)["orders"] == 1_000
     sizing.show(found)
     assert "minutes for verify, from 10 orders" in capfd.readouterr().out
 
