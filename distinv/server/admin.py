@@ -61,6 +61,8 @@ class AdminRequests:
         denied = self._permissions.check_name(claims.name, claims)
         if not denied and request.what not in _UNRESTRICTED_REQUESTS and not claims.may("operate"):
             denied = claims.lacks("operate")
+        if request.what == "backup":
+            denied = self._permissions.check_backup(claims)
         if denied:
             self._deny(client, request, denied, view, "permission_denied")
         return bool(denied)

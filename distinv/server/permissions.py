@@ -90,6 +90,19 @@ class Permissions:
             )
         return ""
 
+    def check_backup(self, claims: Claims) -> str:
+        """Return an error message if the credential may not download a backup, else ""."""
+        if denied := self.check_name(claims.name, claims):
+            return denied
+        if not claims.may("operate"):
+            return claims.lacks("operate")
+        if claims.locations:
+            return (
+                f"{claims.name} may not download a backup, which contains all data: its credential "
+                f"is limited to {', '.join(claims.locations)}; use one without locations"
+            )
+        return ""
+
     def check_session(self, session: int, claims: Claims | None) -> str:
         """Return an error message if the session was opened under another name, else ""."""
         owner = self.machine.session_name(session)

@@ -85,9 +85,8 @@ class Router:
             return
         if claims is not None:
             self.context.endpoint.mark_client(peer)
-            denied = self.client_handler.permissions.check_name(claims.name, claims)
-            if denied or not claims.may("operate"):
-                problem = f"denied access: {denied or claims.lacks('operate')}"[:TEXT_CHARS_MAX]
+            if denied := self.client_handler.permissions.check_backup(claims):
+                problem = f"denied access: {denied}"[:TEXT_CHARS_MAX]
                 self.context.send(peer, messages.SnapshotPart(None, 0, b"", problem), now)
                 return
         self.maintenance.on_pull(peer, pull, self.applier.machine.position.index, now)

@@ -25,7 +25,7 @@ from distinv import (
 )
 from distinv._util.progress import reporting_to
 from distinv.api.backend import backend_of
-from distinv.credentials import make_claims
+from distinv.credentials import Claims, make_claims
 from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.runtime.backup import restore
 from distinv.runtime.download import download_backup
@@ -41,7 +41,6 @@ pytestmark = pytest.mark.anyio
 DISK_USAGE = shutil.disk_usage
 KEY = new_key()
 OPERATOR = make_credential(KEY, make_claims("cron", "operate"))
-READER = make_credential(KEY, make_claims("cron", "read"))
 
 
 @pytest.fixture
@@ -92,9 +91,19 @@ async def test_download_moves_to_another_server_if_the_sender_dies(tmp_path: Pat
         assert len({*senders, (await shop.leader()).name}) == 3
 
 
-async def test_chunks_need_the_right_operate(tmp_path: Path) -> None:
-    async with stocked() as (shop, _), shop.client("cron", key=READER) as reader:
-        with pytest.raises(PermissionDenied, match="'operate' right"):
+@pytest.mark.parametrize(
+    ("claims", "reason"),
+    [
+        (make_claims("cron", "read"), "'operate' right"),
+        (make_claims("cron", "operate", locations=["shop-1"]), "limited to shop-1"),
+    ],
+)
+async def test_chunks_need_the_right_operate_at_all_locations(
+    tmp_path: Path, claims: Claims, reason: str
+) -> None:
+    key = make_credential(KEY, claims)
+    async with stocked() as (shop, _), shop.client("cron", key=key) as reader:
+        with pytest.raises(PermissionDenied, match=reason):
             await download_backup(reader, tmp_path / "backup")
         driver = backend_of(reader).require_driver()
         parts: list[SnapshotPart] = []
@@ -102,7 +111,7 @@ async def test_chunks_need_the_right_operate(tmp_path: Path) -> None:
         await reader.status()
         driver.session.snapshots.pull(driver.session.servers[0].node, SnapshotPull(b"", 0, 0), 0)
         await reader.status()
-        assert [(part.head, "'operate' right" in part.problem) for part in parts] == [(None, True)]
+        assert [(part.head, reason in part.problem) for part in parts] == [(None, True)]
     assert not list(tmp_path.iterdir())
 
 
