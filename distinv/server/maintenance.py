@@ -107,7 +107,10 @@ class Maintenance:
         if self._node.bootstrap is not None:
             return
         base = self._node.log.base.index
-        part = self.sender.on_pull(receiver, pull, base=base, applied=applied, now=now)
+        for_backup = all(server.node != receiver for server in self._servers())
+        part = self.sender.on_pull(
+            receiver, pull, base=base, applied=applied, now=now, for_backup=for_backup
+        )
         self.has_work = self.has_work or self.sender.wanted
         if part is not None:
             self._send(receiver, part, now)

@@ -6,6 +6,9 @@ soon as it had installed the snapshot.
 
 A small request causes a large response, and copying the store is expensive. Both chunks and new
 snapshots are therefore rate-limited, whatever position the receivers report.
+
+Servers take precedence over backups: a backup never takes the last place among the receivers, and
+does not replace a snapshot that a server may still need.
 """
 
 from __future__ import annotations
@@ -50,13 +53,22 @@ class SnapshotSender:
         """Earliest time at which another snapshot may be started."""
         self._in_use_until = 0
         """Time until which a receiver is presumed to be fetching the current snapshot."""
+        self._server_needs_until = 0
+        """Time until which a server may resume the current snapshot, or need the later entries."""
         self._busy_until: dict[NodeId, int] = {}
         """Recently served receivers, each with the time at which its rate limit is fully reset."""
         self.problem = ""
         """The reason why the last snapshot could not be created, for as long as one is wanted."""
 
     def on_pull(
-        self, receiver: NodeId, pull: SnapshotPull, *, base: int, applied: int, now: int
+        self,
+        receiver: NodeId,
+        pull: SnapshotPull,
+        *,
+        base: int,
+        applied: int,
+        now: int,
+        for_backup: bool = False,
     ) -> SnapshotPart | None:
         """Return the response to a chunk request, or None if it is rate-limited.
 
@@ -65,33 +77,38 @@ class SnapshotSender:
         snapshot, chunk_bytes = self._snapshot, self._limits.snapshot_chunk_bytes
         size = min(pull.size or chunk_bytes, chunk_bytes)
         continues = snapshot is not None and pull.digest == snapshot.head.digest
-        if not self._may_serve(receiver, size, now, in_burst=continues and pull.size > 0):
+        places = max(self._limits.snapshot_receivers - for_backup, 1)
+        if not self._may_serve(receiver, size, places, now, in_burst=continues and pull.size > 0):
             return None
         self._requested_at = now
         if snapshot is not None and not self._serves(snapshot, pull, base):
             # Let a transfer finish first, or frequent backups could restart it forever.
-            in_use = now < self._in_use_until and snapshot.head.position.index >= base
+            kept_until = max(self._in_use_until, self._server_needs_until if for_backup else 0)
+            in_use = now < kept_until and snapshot.head.position.index >= base
             if pull.above < applied and now >= self._next_snapshot_at and not in_use:
                 self._drop()
             snapshot = None
         if snapshot is None:
-            self.wanted = self.wanted or pull.above < applied
+            self.wanted = self.wanted or (self._snapshot is None and pull.above < applied)
             will_retry = self._making or now >= self._next_snapshot_at
             return SnapshotPart(None, 0, b"", "" if will_retry else self.problem)
         head = snapshot.head
         offset = min(pull.offset, head.size_bytes) if continues else 0
-        if continues:
-            self._in_use_until = now + self._timing.client_read_us
+        self._in_use_until = now + self._timing.client_read_us
+        if not for_backup:
+            self._server_needs_until = now + self._timing.link_idle_us
         return SnapshotPart(
             head, offset, snapshot.read(offset, min(size, head.size_bytes - offset))
         )
 
-    def _may_serve(self, receiver: NodeId, size: int, now: int, *, in_burst: bool) -> bool:
+    def _may_serve(
+        self, receiver: NodeId, size: int, places: int, now: int, *, in_burst: bool
+    ) -> bool:
         """Apply the rate limit. With `in_burst`, a whole window of requests may arrive at once."""
         # The receivers' clocks may run faster than ours.
         pace_us = self._timing.snapshot_pace_us // 2
         busy = self._busy_until = {each: at for each, at in self._busy_until.items() if at > now}
-        if receiver not in busy and len(busy) >= self._limits.snapshot_receivers:
+        if receiver not in busy and len(busy) >= places:
             return False
         free_at = busy.get(receiver, now)
         if free_at > now + (WINDOW_CHUNKS * pace_us if in_burst else 0):
@@ -138,6 +155,7 @@ class SnapshotSender:
         self._making, self.wanted, self.problem = False, False, ""
         self._snapshot = snapshot
         self._requested_at = now
+        self._in_use_until, self._server_needs_until = now + self._timing.client_read_us, 0
 
     def failed(self, problem: str = "", now: int = 0) -> None:
         """Record a failure, which receivers are told about until the next attempt is due."""

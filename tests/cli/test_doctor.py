@@ -80,6 +80,12 @@ def test_doctor_reports_a_nearly_full_disk(free_mb: int, total_mb: int, shown: s
     assert [text.partition(" are free")[0] for text in found] == expected
 
 
+def test_doctor_reports_why_a_server_cannot_make_a_snapshot() -> None:
+    failing = replace(THREE[2], snapshot_problem="cannot make a snapshot: no room")
+    found = texts(diagnose("shop", [*THREE[:2], failing]), good=False)
+    assert found == ["east cannot make a snapshot: no room"]
+
+
 def test_duplicate_cluster_name_on_a_shared_log_is_reported_once() -> None:
     relay = replace(reply(1, "relay"), log=LogStatus("memory", "", ()))
     found = diagnose("shop", [relay], Observations(servers=(seen_server(4, cluster_id=78),)))

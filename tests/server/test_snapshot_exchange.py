@@ -14,6 +14,7 @@ from distinv.wire.messages import SnapshotPart, SnapshotPull
 TIMING = config.test().timing
 LIMITS = evolve(config.test().limits, snapshot_chunk_bytes=100, snapshot_receivers=2)
 ANNE, BERT, CARL = NodeId(1), NodeId(2), NodeId(3)
+CLIENTS = (NodeId(11), NodeId(12))
 ANY = SnapshotPull(b"", 0, 5)
 """Request from a server that has five entries and no partial snapshot."""
 LATER = 100 * TIMING.snapshot_pace_us
@@ -72,7 +73,9 @@ class SenderHarness:
     def pull(
         self, now: int, pull: SnapshotPull = ANY, receiver: NodeId = ANNE, applied: int = 1_000
     ) -> SnapshotPart | None:
-        return self.sender.on_pull(receiver, pull, base=self.base, applied=applied, now=now)
+        return self.sender.on_pull(
+            receiver, pull, base=self.base, applied=applied, now=now, for_backup=receiver in CLIENTS
+        )
 
 
 @pytest.fixture
@@ -163,6 +166,38 @@ def test_snapshot_in_use_is_kept_when_a_newer_snapshot_is_requested(sender: Send
     part = sender.pull(LATER, receiver=ANNE)
     assert part is not None
     assert part.head == sender.made[0].head
+
+
+def test_backups_leave_room_for_a_server(sender: SenderHarness) -> None:
+    served = [sender.pull(LATER, receiver=each) is not None for each in (*CLIENTS, ANNE)]
+    assert served == [True, False, True]
+
+
+def test_backup_does_not_replace_the_snapshot_of_a_pausing_server(sender: SenderHarness) -> None:
+    """The server may be restarting, or verifying the snapshot. It then needs the later entries."""
+    start, newer = TIMING.snapshot_rest_us, SnapshotPull(b"", 0, 10)
+    sender.pull(start, SnapshotPull(b"d" * 16, 200, 5))
+    sender.pull(start + TIMING.link_idle_us - LATER, newer, CLIENTS[0])
+    assert sender.sender.floor() == 10
+    sender.pull(start + TIMING.link_idle_us, newer, CLIENTS[0])
+    assert sender.made[0].closed
+
+
+def test_slowly_made_snapshot_is_kept_until_its_receiver_asks_again() -> None:
+    sender, end = SenderHarness(), 2 * TIMING.snapshot_rest_us
+    sender.pull(0)
+    work = sender.sender.take_work(7, 0)
+    assert work is not None
+    sender.sender.made(work(), end)
+    sender.pull(end, SnapshotPull(b"", 0, 10), CLIENTS[0])
+    assert not sender.made[0].closed
+
+
+def test_no_snapshot_is_created_for_a_receiver_that_stopped_waiting(sender: SenderHarness) -> None:
+    sender.pull(LATER, SnapshotPull(b"", 0, 10), CLIENTS[0])
+    end = LATER + TIMING.link_idle_us + TIMING.snapshot_rest_us
+    sender.sender.on_deadline(end)
+    assert not sender.work(end)
 
 
 def test_no_snapshot_is_created_if_the_receiver_is_ahead_of_the_sender(
