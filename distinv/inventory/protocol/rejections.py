@@ -278,11 +278,11 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
     ),
     Reason.RESERVATION_ARCHIVED: (
         UnknownReservation,
-        "There is no reservation {}. Those that were finished by seq {} have been archived.",
+        "There is no reservation {}. Those finished by seq {} were archived; the others remain.",
     ),
     Reason.COUNT_ARCHIVED: (
         UnknownCount,
-        "There is no stocktake {}. Those that were finished by seq {} have been archived.",
+        "There is no stocktake {}. Those finished by seq {} were archived; the others remain.",
     ),
 }
 """Error class and message template for each reason.

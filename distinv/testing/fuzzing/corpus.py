@@ -15,6 +15,7 @@ from distinv.api.query_builders import PreparedQuery
 from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram
 from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight_network
+from distinv.testing.reference.archiving import archive_call
 from distinv.testing.reference.model import Operation, ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.virtual_hosts import Client
@@ -144,6 +145,7 @@ def work() -> list[Call[Any]]:
         calls.ship({"apple": 100_000}),
         calls.set_on_hand("apple", 5, if_version=999),
         calls.delete_location("nowhere"),
+        archive_call(1, fingerprint=0, step_lines=10),
         calls.reserve({"apple": 1}, ttl=3_600, idempotency_key="cart-2"),
         calls.reserve({"apple": 1}, ttl=0.2),
         calls.execute([calls.receive({"apple": 4}), calls.ship({"apple": 2})]),
