@@ -179,6 +179,18 @@ def test_longer_retention_does_not_revive_an_expired_key(shop: Shop) -> None:
     assert shop.sell("live").replayed
 
 
+def test_key_is_live_in_the_entry_that_raises_the_retention_from_zero(shop: Shop) -> None:
+    shop.configure(keys_kept_us=0)
+    shop.append(
+        ClusterSettings(3, encode_limits(SMALL, 3)),
+        SessionCommand(
+            shop.session, shop.number + 1, 0, calls.ship({"A": 1}, idempotency_key="a").encode()
+        ),
+    )
+    shop.number += 1
+    assert shop.sell("a").replayed
+
+
 def test_keys_move_through_the_tiers_until_they_expire(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -22,7 +22,7 @@ from distinv.errors import StorageError
 from distinv.inventory.database.schema import StoreState
 from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.key_filter import KeyFilter
-from distinv.inventory.state.ledger_index import key_use
+from distinv.inventory.state.ledger_index import expiry_cutoff, key_use
 from distinv.inventory.state.tables import Tables
 
 _NEVER = 1 << 64
@@ -153,7 +153,7 @@ class KeyTable:
         """Record the current expiry cutoff, so that raising `keys_kept_us` cannot revive expired
         keys.
         """
-        self.expired_us = max(self.expired_us, now_us - self._limits.keys_kept_us)
+        self.expired_us = max(self.expired_us, expiry_cutoff(now_us, self._limits))
 
     def put(self, key: str, seq: int, time_us: int, payload: bytes) -> None:
         """Store a key that is free, or for which `get` has just returned None."""

@@ -24,6 +24,7 @@ from typing import ClassVar
 
 import msgspec
 
+from distinv.config import Limits
 from distinv.errors import StorageError
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
@@ -320,6 +321,14 @@ class LedgerIndex:
             return record is not None and record.time_us > time_us
 
         return bisect_left(range(1, last_seq + 1), True, key=is_newer)
+
+
+def expiry_cutoff(now_us: int, limits: Limits) -> int:
+    """Return the time up to which keys have expired for good, even if the limit is raised.
+
+    This is always before `now_us`, because further commands can have that same time.
+    """
+    return now_us - max(1, limits.keys_kept_us)
 
 
 def key_use(record: Record) -> KeyUse | None:

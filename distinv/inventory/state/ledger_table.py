@@ -22,7 +22,7 @@ from distinv.inventory.protocol.history import Record, decode_effects
 from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter
-from distinv.inventory.state.ledger_index import LedgerIndex
+from distinv.inventory.state.ledger_index import LedgerIndex, expiry_cutoff
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as (seq, number).
@@ -252,7 +252,7 @@ class LedgerTable:
         self._writer.append(list(map(_COMMAND, commands)))
         if self.index is not None and commands:
             seq, _, time_us, _, _ = commands[-1]
-            expired_us = time_us - self._limits.keys_kept_us
+            expired_us = expiry_cutoff(time_us, self._limits)
             self.index.on_rows_written(len(commands), seq, self._limits.index_step_rows, expired_us)
         if self._former_units:
             self._references += chain.from_iterable(self._former_units.values())
