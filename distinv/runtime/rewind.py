@@ -122,6 +122,8 @@ def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
     )
     # A client that has seen the backup's last entry must not find that entry in the new cluster.
     position = make_entry(old.position, old.ballot, time_us, EntryKind.COMMANDS, _encode(used))
+    # A cutoff that lies in the restored store's future would make new keys expire at once.
+    expired_us = old.keys_expired_us if old.keys_expired_us < time_us else -1
     state = replace(
         old,
         index=position.index,
@@ -133,7 +135,7 @@ def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
         skips=(*[each for each in old.skips if each.after_seq < seq], used),
         indexed_after=old.indexed_after and min(old.indexed_after, seq),
         # The earlier time must not revive the keys of archived commands.
-        keys_expired_us=max(old.keys_expired_us, old.horizon.time_us if old.horizon.seq else -1),
+        keys_expired_us=max(expired_us, old.horizon.time_us if old.horizon.seq else -1),
     )
     commands = _drop_after(database, state, number)
     _write_replay(database, state)

@@ -227,3 +227,18 @@ def test_any_point_after_the_archive_horizon_can_be_restored(steps: int, tmp_pat
 def test_numbers_cannot_be_kept(backup: Path) -> None:
     with pytest.raises(ConfigError, match="issued again"):
         restored(backup, 4, keep_numbers=True)
+
+
+def test_keys_work_after_going_back_before_a_wrong_clock(tmp_path: Path) -> None:
+    """Changing a limit records which keys have expired, here at a time that is a year ahead."""
+    server = Server(tmp_path / "backup", 3)
+    server.send(calls.put_item("MUG"), key="before")
+    server.now_us += 365 * DAY_US
+    server.limits = evolve(server.limits, counts_max=5)
+    server.upgrade(3)
+    server.send(calls.put_item("CUP"))
+    server.machine.close()
+    with InventoryStore(restored(server.path, 2).path, clock=lambda: START_US + DAY_US) as store:
+        assert not store.receive({"MUG": 1}, idempotency_key="after").replayed
+        assert store.receive({"MUG": 1}, idempotency_key="after").replayed
+        assert store.execute([calls.put_item("MUG")], idempotency_key="before").replayed
