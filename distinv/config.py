@@ -370,8 +370,8 @@ class Limits(SharedLimits):
     behind lets the more up-to-date server become leader, so that the cluster does not have to wait.
     """
     journal_segment_bytes: int = 8 << 20
-    """Size of a journal segment. Each segment is filled with zeros before use, which takes about 10
-    ms on an SSD.
+    """Size of each new journal segment, at most 4 GiB. A segment is filled with zeros before use,
+    which takes about 10 ms on an SSD at the default size.
     """
     client_attempts: int = 8
     """Maximum number of times that a command is sent without getting a reply.

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from distinv.config import Config
 
-_LARGEST = {"batch_commands": 4_095, "replay_window": 65_536}
+_LARGEST = {"batch_commands": 4_095, "replay_window": 65_536, "journal_segment_bytes": 1 << 32}
 """Maximum values of the limits that cannot be set to `inf`.
 
 `batch_commands` must fit in the 12 bits that a session id reserves for the offset in a batch.
-`replay_window` determines the size of a bit mask.
+`replay_window` determines the size of a bit mask, and `journal_segment_bytes` that of a file.
 """
 
 

@@ -138,7 +138,7 @@ async def open_resources(plan: Plan) -> Resources:
     """
     check_not_interrupted(plan.data_dir)
     with blaming("storage"):
-        storage = plan.storage(StorageContext(plan.data_dir))
+        storage = plan.storage(StorageContext(plan.data_dir, limits=plan.config.limits))
         try:
             return await _open_on(plan, storage)
         except BaseException:

@@ -19,9 +19,10 @@ from pathlib import Path
 from typing import Protocol, TypeAlias
 
 import msgspec
-from attrs import frozen
+from attrs import field, frozen
 
 from distinv._util.deprecation import deprecated_aliases
+from distinv.config import Limits
 from distinv.entry import Ballot, Entry, NodeId, Position, VoterSet
 
 
@@ -160,6 +161,7 @@ class StorageContext:
     """The argument passed to a storage factory."""
 
     data_dir: Path
+    limits: Limits = field(factory=Limits, kw_only=True)
 
 
 class StorageFactory(Protocol):

@@ -51,12 +51,13 @@ from distinv.storage.segments import (
 
 
 def _whole_sectors(size_bytes: int) -> int:
+    size_bytes = int(min(size_bytes, SEGMENT_BYTES_MAX))
     return max(2, -(-size_bytes // SECTOR_BYTES)) * SECTOR_BYTES
 
 
 def journal_storage(context: StorageContext) -> Journal:
     """Create the built-in journal. This function is a `StorageFactory`."""
-    return Journal(context.data_dir)
+    return Journal(context.data_dir, segment_bytes=context.limits.journal_segment_bytes)
 
 
 @define(eq=False)

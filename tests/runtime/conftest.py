@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from functools import partial
+from pathlib import Path
 from typing import Any
 
 import anyio.lowlevel
@@ -25,7 +25,11 @@ def multicast(request: pytest.FixtureRequest) -> str:
 @pytest.fixture(autouse=True)
 def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small journal segments, because each is zero-filled and many tests copy them."""
-    monkeypatch.setattr("distinv.storage.journal.Journal", partial(Journal, segment_bytes=1 << 18))
+
+    def small_journal(data_dir: Path, segment_bytes: int) -> Journal:
+        return Journal(data_dir, segment_bytes=min(segment_bytes, 1 << 18))
+
+    monkeypatch.setattr("distinv.storage.journal.Journal", small_journal)
 
 
 @pytest.fixture

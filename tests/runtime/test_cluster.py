@@ -409,3 +409,14 @@ async def test_leader_transfers_leadership_when_its_task_is_cancelled(
             assert {first.leader, second.leader} & {first.node_id, second.node_id}
     messages = [record.getMessage() for record in caplog.records]
     assert "node-2: transferred leadership; stopping" in messages
+
+
+@both_loops
+async def test_journal_uses_the_configured_segment_size(tmp_path: Path) -> None:
+    for size in (64 << 10, 16 << 10):  # The size may change between two runs.
+        config = evolve(quick(), limits=evolve(quick().limits, journal_segment_bytes=size))
+        shop = MemoryCluster(tmp_path, expect=1, config=config)
+        async with running(shop.server(0)), shop.client() as inventory:
+            for number in range(40):
+                await inventory.put_item(f"{size}-{number}", attributes={"text": "x" * 2_000})
+        assert size in {each.stat().st_size for each in (tmp_path / "node-0/journal").iterdir()}
