@@ -18,6 +18,7 @@ from distinv.client.status import (
     put_back,
 )
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, SECOND
+from distinv.inventory.database.schema import INDEXES_SINCE
 from distinv.transport.api import Address
 from distinv.wire.events import Notice
 from distinv.wire.frame import PROTOCOL_VERSIONS, common_protocol, mismatch
@@ -94,6 +95,7 @@ def diagnose(
         bad(f"{each.name} {each.snapshot_problem}") for each in replies if each.snapshot_problem
     ]
     found += map(_filling_limit, filling_limits(replies))
+    found += _unfinished_upgrade(replies)
     found += _other_limits(replies)
     found += [note(f"{each}. {_ROLLBACK_ADVICE}") for each in put_back(replies)]
     found += _several_keys(replies)
@@ -457,6 +459,19 @@ def _other_limits(replies: Sequence[StatusReply]) -> list[Finding]:
         )
         for each in other_limits(newest, replies)
     ]
+
+
+def _unfinished_upgrade(replies: Sequence[StatusReply]) -> list[Finding]:
+    """Report the servers that keep the cluster on an older protocol than its other servers."""
+    protocol = max([reply.protocol for reply in replies], default=0)
+    reasons = sorted({line for reply in replies for line in reply.holdouts})
+    if protocol and not reasons:  # A leader of an earlier release reports neither field.
+        old = [reply.name for reply in replies if not reply.protocol]
+        reasons = [f"{name} runs an earlier release; upgrade it" for name in old]
+    effect = f"the cluster still uses protocol {protocol}, so newer features are unavailable"
+    if protocol < INDEXES_SINCE:
+        effect += " and the number of idempotency keys is limited"
+    return [warning(f"{effect}: {'. '.join(reasons)}")] if reasons else []
 
 
 def _several_keys(replies: Sequence[StatusReply]) -> list[Finding]:

@@ -21,7 +21,7 @@ class ReportedVersion(NamedTuple):
 
 
 class Holdout(NamedTuple):
-    """A member that is not known to support this server's protocol version."""
+    """A member that has not confirmed that it supports this server's protocol version."""
 
     name: str
     protocol: int

@@ -66,15 +66,19 @@ class VersionGate:
     @property
     def confirmed(self) -> bool:
         """Whether every member, including each expected learner, has responded to this leader."""
-        responded = all(each.joined_empty is not None for _, each in self._leader.followers)
-        return responded and not self._expected
+        return not self._unconfirmed()
+
+    def _unconfirmed(self) -> list[NodeId]:
+        silent = [peer for peer, each in self._leader.followers if each.joined_empty is None]
+        return [*silent, *self._expected]
 
     def holdouts(self) -> tuple[Holdout, ...]:
-        """Return the members that are not known to support this server's protocol version."""
+        """Return the members that have not confirmed that they support this server's protocol."""
+        unconfirmed = self._unconfirmed()
         return tuple(
             Holdout(self._name_of(server), protocol, self._leader.reaches(server))
             for server, protocol in self._versions()
-            if protocol < self._node.protocol
+            if protocol < self._node.protocol or server in unconfirmed
         )
 
     def _name_of(self, server: NodeId) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import msgspec
 
@@ -32,6 +32,7 @@ CONTROL_MESSAGES = (Ping, StatusRequest, AdminRequest, KeyRequest)
 _DIGEST = b""
 """The kind of background job that computes the inventory digest."""
 
+_REMOVE = "remove it with `distinv remove`"
 _NOT_CURRENT = "the server has not read the whole log yet; retry when it has caught up"
 
 
@@ -65,12 +66,27 @@ class Control:
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
         machine = self._permissions.machine  # A snapshot may have replaced the original machine.
         status = self._announcer.status(machine, number, digest)
+        protocol = machine.cluster_settings.protocol
         return msgspec.structs.replace(
             status,
             disk=self.disk,
             limit_use=machine.limit_use(),
             snapshot_problem=self.snapshot_problem(),
+            protocol=protocol,
+            holdouts=tuple(self._describe_holdouts()) if protocol < self._node.protocol else (),
         )
+
+    def _describe_holdouts(self) -> Iterator[str]:
+        for name, protocol, reached in self._node.holdouts():
+            if 0 < protocol < self._node.protocol:
+                old = f"{name} supports only protocol {protocol}"
+                yield (
+                    f"{old}; upgrade it"
+                    if reached
+                    else f"{old} and does not answer; upgrade and start it, or {_REMOVE}"
+                )
+            elif not reached:
+                yield f"{name} does not answer; start it, or {_REMOVE}"
 
     def on_message(
         self, client: NodeId, message: Ping | StatusRequest | AdminRequest | KeyRequest, now: int

@@ -36,6 +36,7 @@ from attrs import define, frozen
 from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv._util.throttle import Throttle
 from distinv.core import events
+from distinv.core.protocols import Holdout
 from distinv.core.sequencer import Sequencer, Startup
 from distinv.entry import Ballot, Entry, NodeId, SnapshotHead
 from distinv.errors import ConfigError, LogLost
@@ -203,6 +204,13 @@ class Relay(Sequencer):
         """The newest protocol version that every running server supports."""
         others = self.members.alive(self.time_us)
         return min([self.protocol, *[each.newest_protocol for each in others]])
+
+    def holdouts(self) -> tuple[Holdout, ...]:
+        return tuple(
+            Holdout(each.name, each.newest_protocol, reached=True)
+            for each in self.members.alive(self.time_us)
+            if each.newest_protocol < self.protocol
+        )
 
     @property
     def may_change_settings(self) -> bool:

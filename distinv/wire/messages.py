@@ -693,6 +693,13 @@ class StatusReply(_Message, frozen=True, tag=62):
     """How full the limits are at index `applied`. Empty if the server does not report this."""
     snapshot_problem: Text = ""
     """The reason why the server currently cannot send or obtain a snapshot, if there is one."""
+    protocol: Number = 0
+    """The protocol version in effect at index `applied`. Servers before protocol 3 report 0."""
+    holdouts: Annotated[tuple[Text, ...], _MANY] = ()
+    """For each server that keeps the cluster on that version, the reason and the remedy.
+
+    Only a server that accepts commands reports them.
+    """
 
 
 class EndSession(_Message, frozen=True, tag=63):

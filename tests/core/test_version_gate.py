@@ -225,7 +225,7 @@ def test_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
     leader = cluster.elect(1)
     cluster.run(2_000)
     assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
-    assert leader.node.holdouts() == ()
+    assert leader.node.holdouts() == (("s3", leader.node.protocol, False),), "it is unconfirmed"
     assert not leader.node.protocol_confirmed
 
 

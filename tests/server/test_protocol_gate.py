@@ -10,16 +10,18 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls
+from distinv.cli.diagnosis import diagnose
 from distinv.core import events
 from distinv.entry import NodeId
 from distinv.errors import VersionMismatch
 from distinv.inventory.protocol import commands
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.frame import PROTOCOL_VERSIONS
-from distinv.wire.messages import AdminRequest, Join
+from distinv.wire.messages import AdminRequest, Join, StatusReply
 
 NEWEST = PROTOCOL_VERSIONS[1]
 
@@ -319,3 +321,52 @@ def test_revocation_is_logged_only_after_its_protocol_is_enabled() -> None:
     leader.wake()
     cluster.until(lambda: "till-7" in leader.machine.revoked)
     assert agreed(cluster) == NEWEST
+
+
+def statuses(cluster: VirtualCluster) -> list[StatusReply]:
+    return [each.engine.control.status(1, None) for each in cluster.servers if each.alive]
+
+
+def upgrade_advice(replies: list[StatusReply]) -> str:
+    return "\n".join(each.text for each in diagnose("shop", replies) if "protocol" in each.text)
+
+
+@pytest.mark.parametrize(
+    ("protocol", "down", "advice"),
+    [
+        (NEWEST - 1, False, f"supports only protocol {NEWEST - 1}; upgrade it"),
+        (NEWEST - 1, True, f"supports only protocol {NEWEST - 1} and does not answer; upgrade"),
+        (NEWEST, True, "does not answer; start it, or remove it"),
+    ],
+)
+def test_doctor_names_the_server_that_holds_back_the_protocol(
+    protocol: int, down: bool, advice: str
+) -> None:
+    cluster = upgraded()
+    assert not upgrade_advice(statuses(cluster))
+    late = next(each for each in reversed(cluster.servers) if not each.serves)
+    restart(cluster, late, protocol)
+    cluster.run(1_000 * MS)
+    if down:
+        late.crash()
+        hand_over(cluster)
+        cluster.run(cluster.timing.quorum_us)
+    old_operation(cluster)
+    assert agreed(cluster) == NEWEST - 1
+    assert f"{late.name} {advice}" in upgrade_advice(statuses(cluster))
+    restart(cluster, late)
+    cluster.run(1_000 * MS)
+    old_operation(cluster)
+    assert agreed(cluster) == NEWEST
+    late.crash()
+    hand_over(cluster)
+    cluster.run(cluster.timing.quorum_us)
+    assert not upgrade_advice(statuses(cluster))
+
+
+def test_doctor_names_a_leader_that_is_too_old_to_report_its_protocol() -> None:
+    cluster = upgraded()
+    replies = [
+        replace(each, protocol=0) if each.role == "leader" else each for each in statuses(cluster)
+    ]
+    assert f"{cluster.leader.name} runs an earlier release; upgrade it" in upgrade_advice(replies)

@@ -103,3 +103,12 @@ async def test_new_protocol_keeps_the_recorded_limits_while_the_relays_disagree(
         await anyio.sleep(DISCOVERY_S)
         await client.put_location("shelf")
         assert (await settings_of(cluster)).limits == encode_limits(cluster._config.limits, 3)
+
+
+async def test_status_names_the_relay_that_holds_back_the_protocol():
+    async with old_shop() as (cluster, _):
+        await upgrade(cluster, 0)
+        await anyio.sleep(DISCOVERY_S)
+        assert [line for reply in cluster._statuses() for line in reply.holdouts] == [
+            f"{cluster.servers[1].name} supports only protocol 2; upgrade it"
+        ]
