@@ -76,10 +76,15 @@ class VersionGate:
         """Return the members that have not confirmed that they support this server's protocol."""
         unconfirmed = self._unconfirmed()
         return tuple(
-            Holdout(self._name_of(server), protocol, self._leader.reaches(server))
+            Holdout(self._name_of(server), protocol, self._is_reached(server))
             for server, protocol in self._versions()
             if protocol < self._node.protocol or server in unconfirmed
         )
+
+    def _is_reached(self, server: NodeId) -> bool:
+        """Return whether a member responds, or is a learner that has had no time to join yet."""
+        is_early = self._node.now - self._since <= self._node.timing.quorum_us
+        return self._leader.reaches(server) or (is_early and server in self._expected)
 
     def _name_of(self, server: NodeId) -> str:
         return self._node.protocols.of(server).name or self._leader.name_of(server)

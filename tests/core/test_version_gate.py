@@ -261,3 +261,13 @@ def test_unverified_beacon_cannot_raise_the_recorded_protocol_version() -> None:
     for stated, remembered in ((3, 2), (1, 1)):
         server.step(events.ProtocolReported(C, stated, "s3", proved=False))
         assert server.node.protocols.of(C).protocol == remembered
+
+
+def test_expected_learner_has_time_to_respond_to_a_new_leader() -> None:
+    """Otherwise a new operation gets VersionMismatch, although its client only has to retry."""
+    cluster = CoreCluster()
+    cluster[1].step(events.ProtocolReported(NodeId(9), 3, "s9", proved=False))
+    leader = cluster.elect(1)
+    assert Holdout("s9", 0, reached=True) in leader.node.holdouts()
+    cluster.run(2_000)
+    assert leader.node.holdouts() == (Holdout("s9", 0, reached=False),)
