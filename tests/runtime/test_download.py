@@ -30,6 +30,7 @@ from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.runtime.backup import restore
 from distinv.runtime.download import download_backup
 from distinv.server import control
+from distinv.server.snapshot_sender import SnapshotSender
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster
 from distinv.testing.cluster import quick
@@ -172,16 +173,43 @@ async def test_full_local_disk_is_named(tmp_path: Path, monkeypatch: pytest.Monk
     assert not list(tmp_path.iterdir())
 
 
-async def test_senders_without_room_are_named_and_skipped(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+def compacting(directory: Path) -> cluster_kit.MemoryCluster:
     config = quick()
     config = evolve(
         config,
         limits=evolve(config.limits, log_keep_entries=2),
         timing=evolve(config.timing, compact_us=100_000, snapshot_rest_us=500_000),
     )
-    kit = cluster_kit.MemoryCluster(tmp_path, config=config)
+    return cluster_kit.MemoryCluster(directory, config=config)
+
+
+async def test_sender_tells_a_new_server_from_a_backup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for_backup: set[bool] = set()
+
+    def on_pull(*args: Any, real: Any = SnapshotSender.on_pull, **options: Any) -> Any:
+        for_backup.add(options["for_backup"])
+        return real(*args, **options)
+
+    monkeypatch.setattr(SnapshotSender, "on_pull", on_pull)
+    kit = compacting(tmp_path)
+    async with running(*map(kit.server, range(3))) as servers, kit.client() as client:
+        for number in range(10):
+            await client.put_item(f"MUG-{number}")
+        await eventually(lambda: all(each._engine.node.log.base.index for each in servers))
+        async with kit.server(3) as new:
+            await eventually(lambda: new._engine.machine.seq == 10)
+        assert for_backup == {False}
+        for_backup.clear()
+        await download_backup(client, tmp_path / "backup")
+        assert for_backup == {True}
+
+
+async def test_senders_without_room_are_named_and_skipped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    kit = compacting(tmp_path)
     async with running(*map(kit.server, range(3))) as servers, kit.client() as client:
         for number in range(10):
             await client.put_item(f"MUG-{number}")
