@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import signal
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing, suppress
 from datetime import datetime
 from pathlib import Path
@@ -242,3 +245,25 @@ def test_keys_work_after_going_back_before_a_wrong_clock(tmp_path: Path) -> None
         assert not store.receive({"MUG": 1}, idempotency_key="after").replayed
         assert store.receive({"MUG": 1}, idempotency_key="after").replayed
         assert store.execute([calls.put_item("MUG")], idempotency_key="before").replayed
+
+
+KILLED = """
+import os, signal, sys
+from pathlib import Path
+from distinv._util.progress import reporting_to
+from distinv.runtime.backup import restore
+
+with reporting_to(lambda phase, *_: phase == sys.argv[1] and os.kill(os.getpid(), signal.SIGKILL)):
+    restore(Path("backup"), Path("node"), cluster_name="shop", until=4)
+"""
+
+
+@pytest.mark.parametrize("phase", ["rebuilding the indexes", "creating the cluster"])
+def test_killed_restore_leaves_only_the_unchanged_backup(backup: Path, phase: str) -> None:
+    before = backup.read_bytes()
+    command = [sys.executable, "-c", KILLED, phase]
+    # The output ends when the scratch directory has been removed.
+    ran = subprocess.run(command, cwd=backup.parent, capture_output=True, check=False)
+    assert ran.returncode == -signal.SIGKILL
+    assert not any(path.is_dir() for path in backup.parent.iterdir())
+    assert backup.read_bytes() == before
