@@ -51,6 +51,19 @@ class _Batch(NamedTuple):
     """Whether a note names the import. Rows can replace that note with their own."""
 
 
+def _work_of(row: HistoryRow) -> tuple[list[Effect], str]:
+    """Return the effects of a command's operations, and its key or ""."""
+    effects = effects_of(row)
+    key = use.key if effects and isinstance(use := effects[-1].subject, KeyUse) else ""
+    return [each for each in effects if each.kind not in _BOOKKEEPING], key
+
+
+def import_id_of(row: HistoryRow) -> str | None:
+    """Return the id of the import that a command seems to belong to."""
+    batch = _batch_of(*_work_of(row))
+    return None if batch is None else batch.import_id
+
+
 def _batch_of(effects: Sequence[Effect], key: str) -> _Batch | None:
     """Return the batch of an import that has these effects, or None for any other command."""
     if not all(each.about.note and each.kind in _IMPORTED for each in effects):
@@ -84,7 +97,10 @@ class Run:
         """Each imported item before and after the import."""
         self.is_undone = False
         """Whether an undo has begun."""
+        self.undo_seqs: set[int] = set()
+        """The undo's commands, and their reversals."""
         self.taken_back: Counter[Key] = Counter()
+        """Net change of each level by `undo_seqs`."""
         self.reverted: set[str] = set()
         self.resets: dict[Key, list[str]] = {}
         """Names of the later commands that set or counted each level."""
@@ -93,10 +109,8 @@ class Run:
 
     def owed(self, key: Key) -> int:
         """Return the change that would complete the undo of a level."""
-        moved = self.moved[key]
-        owed = -moved - self.taken_back[key]
-        # Someone may also have reversed a batch. Never make up for that.
-        return owed if owed * moved < 0 else 0
+        # If a batch was reversed after it had been undone, this corrects the excess.
+        return -self.moved[key] - self.taken_back[key]
 
     def reset_of(self, key: Key) -> str | None:
         """Name a later command that has replaced the level's quantity, and with it the mistake."""
@@ -134,9 +148,7 @@ class ImportHistory:
                 self._read_command(row)
 
     def _read_command(self, row: HistoryRow) -> None:
-        effects = effects_of(row)
-        key = use.key if effects and isinstance(use := effects[-1].subject, KeyUse) else ""
-        work = [each for each in effects if each.kind not in _BOOKKEEPING]
+        work, key = _work_of(row)
         if key.startswith(_UNDO_KEY) and work:
             self._read_undo(row.seq, work)
         elif (batch := _batch_of(work, key)) is not None and batch.import_id == self.import_id:
@@ -178,6 +190,7 @@ class ImportHistory:
             run.withdrawn.add(reference.removeprefix("undo "))
             return
         self.last_undo, run.is_undone = seq, True
+        run.undo_seqs.add(seq)
         for each in effects:
             for line in each.lines:
                 run.taken_back[line.sku, line.location] += line.delta
@@ -198,9 +211,10 @@ class ImportHistory:
                     run.withdrawn.add(name)
             elif isinstance(subject, Reversed):
                 run.withdrawn.add(f"seq {subject.seq}")
-                if subject.seq in run.seqs:
-                    run.seqs.add(seq)
-                    run.moved.update({(at.sku, at.location): at.delta for at in each.lines})
+                for seqs, net in ((run.seqs, run.moved), (run.undo_seqs, run.taken_back)):
+                    if subject.seq in seqs:
+                        seqs.add(seq)
+                        net.update({(at.sku, at.location): at.delta for at in each.lines})
 
     def _reset(self, name: str, keys: Iterable[Key]) -> None:
         for key in keys:

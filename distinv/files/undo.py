@@ -8,25 +8,34 @@ includes the undo's own earlier commands.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 from distinv._util.progress import report
 from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import (
+    AlreadyExists,
     DistinvError,
     IdempotencyKeyReused,
     InsufficientStock,
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
+    PermissionDenied,
     Rejected,
     StaleVersion,
     TooManyKeys,
     Unavailable,
 )
 from distinv.files.import_export import ATTEMPTS_MAX, PAGE_ROWS
-from distinv.files.import_history import ImportHistory, is_same, undo_reference, undone_key
+from distinv.files.import_history import (
+    ImportHistory,
+    import_id_of,
+    is_same,
+    undo_reference,
+    undone_key,
+)
 from distinv.files.importing import BATCH_ROWS
 from distinv.files.preview import Key
 from distinv.inventory.protocol.commands import (
@@ -37,7 +46,9 @@ from distinv.inventory.protocol.commands import (
     PutItem,
     SetOnHand,
 )
+from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
+from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import MAIN, Line, Remainder, UndoReport
 
@@ -57,6 +68,22 @@ async def undo_import(backend: Backend, import_id: str, *, dry_run: bool) -> Und
     if not is_text(import_id, LIMITS.key_chars, 1):
         raise InvalidRequest(f"import_id must be the id of an import, not {import_id!r:.60}")
     return await _Undo(backend, import_id, dry_run).run()
+
+
+async def check_not_undone(backend: Backend, seq: int) -> None:
+    """Raise AlreadyExists if reversing a command would repeat what an undo has done."""
+    if backend.is_partitioned:
+        return
+    # The reversal itself reports an invalid seq, and does not need the right to read.
+    with suppress(InvalidRequest, PermissionDenied):
+        for row in (await backend.query(query_builders.command_at(seq))).rows:
+            if row.seq == seq and (import_id := import_id_of(row)):
+                undos = query_builders.ledger(reference=undo_reference(import_id), limit=1)
+                if await backend.query(undos) and await _Undo(backend, import_id, True).covers(row):
+                    raise AlreadyExists(
+                        f"seq {seq} is part of import {import_id!r}, which has been undone; to "
+                        "take back what remains of it, repeat the undo"
+                    )
 
 
 class _Undo:
@@ -101,6 +128,13 @@ class _Undo:
         return self._report(
             [sku for sku in skus if run.items[sku][0] is None and not self._has_archive]
         )
+
+    async def covers(self, row: HistoryRow) -> bool:
+        """Return whether the undo has changed a level that this batch of the import changed."""
+        await self._catch_up()
+        run = self._history.run
+        lines = [line for each in effects_of(row) for line in each.lines]
+        return row.seq in run.seqs and any(run.taken_back[at.sku, at.location] for at in lines)
 
     def _check_found(self) -> None:
         history = self._history

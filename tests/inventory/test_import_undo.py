@@ -164,6 +164,7 @@ def test_concurrent_undos_take_back_once(shop: InventoryStore, load: Load, sold:
     before_send(shop, lambda: (sold and shop.ship({"A": sold}), shop.undo_import(wrong)))
     shop.undo_import(wrong)
     assert stock(shop) == [0 if sold else 10, 10, 10]
+    assert all(each.delta < 0 for each in shop.ledger(reference=f"undo import {wrong}"))
 
 
 def test_lost_replies_take_back_once(shop: InventoryStore, load: Load) -> None:
@@ -196,6 +197,25 @@ def test_reversed_batch_is_not_taken_back_again(shop: InventoryStore, load: Load
     wrong = load("receive", DELIVERY)
     shop.reverse(shop.seq)
     shop.undo_import(wrong)
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_repeated_undo_corrects_a_later_reversal(shop: InventoryStore, load: Load) -> None:
+    wrong = load("receive", DELIVERY)
+    batch = shop.seq
+    shop.undo_import(wrong)
+    shop.reverse(batch)
+    assert shop.undo_import(wrong).changes == (Line("C", 5, "main"),)
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_reversed_undo_can_be_repeated(shop: InventoryStore, load: Load) -> None:
+    wrong = load("receive", DELIVERY)
+    shop.reverse(shop.undo_import(wrong).seq)
+    assert shop.undo_import(wrong).changes == (Line("C", -5, "main"),)
+    again = shop.reverse(shop.seq).seq
+    shop.reverse(again)
+    assert shop.undo_import(wrong).changes == ()
     assert stock(shop) == [10, 10, 10]
 
 
