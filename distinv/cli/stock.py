@@ -396,7 +396,11 @@ def _transfer(options: argparse.Namespace) -> int:
 
 
 def _reverse(options: argparse.Namespace) -> int:
-    receipt = with_client(
-        options, lambda client: client.reverse(options.seq, **metadata_of(options))
-    )
-    return show_receipt(options, receipt)
+    from distinv.api.backend import backend_of
+    from distinv.files.undo import check_not_undone
+
+    async def reverse(client: InventoryClient) -> Receipt:
+        await check_not_undone(backend_of(client), options.seq)
+        return await client.reverse(options.seq, **metadata_of(options))
+
+    return show_receipt(options, with_client(options, reverse))

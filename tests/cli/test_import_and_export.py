@@ -186,3 +186,15 @@ def test_undo_takes_an_import_back_and_lists_the_rest(shop: CommandLine, write: 
     assert "no import with the id 'nope'" in shop("import", "--undo", "nope").err
     assert shop("import", "--undo", wrong, "--kind", "set").status == 2
     assert "--kind is required" in shop("import", file).err
+
+
+@pytest.mark.parametrize("kind", ["receive", "set"])
+def test_undone_import_cannot_be_reversed(shop: CommandLine, write: Write, kind: str) -> None:
+    stocked(shop, f"imp-twice-{kind}")
+    file = write("wrong.csv", "sku,quantity", f"imp-twice-{kind},3")
+    wrong = shop("import", "--kind", kind, file, "--json").json
+    undo = shop("import", "--undo", wrong["import_id"], "--json").json
+    ran = shop("reverse", str(wrong["seq"]))
+    assert (ran.status, "has been undone" in ran.err) == (1, True)
+    assert shop("reverse", str(undo["seq"])).status == 0
+    assert shop("reverse", str(wrong["seq"])).status == 0
