@@ -115,6 +115,10 @@ class AppendNoop(_Value, frozen=True):
     """Append a no-op to prove that the log works, unless another entry is about to commit."""
 
 
+class Stopping(_Value, frozen=True):
+    """The server is about to run its last turn."""
+
+
 class Read(_Value, frozen=True):
     """Request the index for a linearizable read. The response is `ReadReady` or `ReadFailed`."""
 
@@ -182,6 +186,7 @@ Event: TypeAlias = (
     | Submit
     | Tick
     | AppendNoop
+    | Stopping
     | Read
     | LinkLost
     | PeerRefused

@@ -84,7 +84,7 @@ class Leader:
             )
             for peer in node.other_voters()
         }
-        self._pacer = Pacer(node, self._peers)
+        self.pacer = Pacer(node, self._peers)
         self._heartbeat_at = node.now
         self._next_check_at = node.now + node.timing.heartbeat_us
         """Time of the next periodic check of the followers.
@@ -153,7 +153,7 @@ class Leader:
         if self._queue and self.serving and node.durability.writing < WRITES_IN_FLIGHT_MAX:
             self._append_batches()
         if self._follower_reads or self.transferring:
-            self._pacer.release()
+            self.pacer.release()
         if self.reads.waiting and self.reads.next_round(node.now, node.timing.read_round_us):
             self._send_heartbeats()
             self._confirm_reads()
@@ -234,7 +234,7 @@ class Leader:
             if progress.verified == previous.index:
                 # The follower had nothing to acknowledge until now.
                 progress.progressed_at = node.now
-        self._pacer.send(Append(self.ballot, previous, (entry,), node.commit, self.reads.round))
+        self.pacer.send(Append(self.ballot, previous, (entry,), node.commit, self.reads.round))
 
     # --- responses from followers -------------------------------------------------------------
 
@@ -535,7 +535,7 @@ class Leader:
     def deadline(self) -> int | None:
         at = min(self._heartbeat_at, self._next_check_at, self.changes.deadline())
         read = self.reads.deadline(self._node.timing.read_round_us)
-        for due in (read, self.transfer.until, self._pacer.release_at):
+        for due in (read, self.transfer.until, self.pacer.release_at):
             if due is not None and due < at:
                 at = due
         return at
@@ -550,8 +550,8 @@ class Leader:
         check_due = node.now >= min(self._next_check_at, self._heartbeat_at)
         if check_due:
             self._next_check_at = node.now + node.timing.heartbeat_us
-        if self._pacer.release_at is not None and node.now >= self._pacer.release_at:
-            self._pacer.release()
+        if self.pacer.release_at is not None and node.now >= self.pacer.release_at:
+            self.pacer.release()
         if not self._hears_quorum():
             node.log_message("lost contact with a quorum; stepping down", "warning")
             node.become_follower(None, self.ballot)

@@ -41,6 +41,7 @@ from distinv.core.events import (
     Send,
     SendEntries,
     ServerState,
+    Stopping,
     StoreDurable,
     Submit,
     Tick,
@@ -348,6 +349,11 @@ def _on_append_noop(node: Node, event: AppendNoop) -> None:
         node.role.append_noop()
 
 
+def _on_stopping(node: Node, event: Stopping) -> None:
+    if isinstance(node.role, Leader):
+        node.role.pacer.release()
+
+
 def _on_read(node: Node, event: Read) -> None:
     node.role.read(event.request_id)
 
@@ -544,6 +550,7 @@ _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Submit: _on_submit,
     Tick: _on_tick,
     AppendNoop: _on_append_noop,
+    Stopping: _on_stopping,
     Read: _on_read,
     LinkLost: _on_link_lost,
     PeerRefused: _on_connection_refused,

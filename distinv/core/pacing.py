@@ -14,6 +14,7 @@ Invariants:
    and the next period chooses another follower.
 2. Only entries with commands are held back, and none while a follower waits for a read index or
    leadership is being transferred.
+3. A leader that stops sends everything first, because a learner may have the only other copy.
 
 Safety does not depend on this module, because the network may delay any message in the same way.
 """

@@ -427,6 +427,8 @@ class Driver:
             while not self._stopping:
                 await self._alarm.wait()
                 self._take_turn()
+            if self.failure is None:
+                self.engine.on_stopping(monotonic_us())
             self._take_turn()  # Send any remaining output.
 
     def _take_turn(self) -> None:

@@ -267,6 +267,10 @@ class Engine:
         """Transfer leadership, if this server is the leader."""
         self._step(events.TransferLeadership(target), now)
 
+    def on_stopping(self, now: int) -> None:
+        """Report that the next turn is the last."""
+        self._step(events.Stopping(), now)
+
     def change_vote(self, server: NodeId, now: int, *, votes: bool) -> None:
         """Promote or demote a server, if this server is the leader. No reply is sent."""
         self._step(events.VoteChange(0, server, votes), now)

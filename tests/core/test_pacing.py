@@ -42,7 +42,7 @@ def busy(cluster: CoreCluster, spare: int = 3) -> Server:
     return leader
 
 
-@pytest.mark.parametrize(("voters", "learners"), [(3, 0), (5, 0), (1, 1), (2, 1)])
+@pytest.mark.parametrize(("voters", "learners"), [(3, 0), (4, 0), (5, 0), (1, 1), (2, 1)])
 def test_only_a_quorum_gets_one_message_per_entry(voters: int, learners: int) -> None:
     cluster = CoreCluster(voters, learners=learners)
     leader = cluster.elect(1)
@@ -102,6 +102,14 @@ def test_transfer_to_the_spare_follower_does_not_wait_for_the_batch() -> None:
     cluster = CoreCluster()
     busy(cluster).transfer(1, 3)
     assert cluster.run(2, lambda: cluster[3].serves)
+
+
+def test_stopping_leader_sends_the_held_entries() -> None:
+    cluster = CoreCluster()
+    leader = busy(cluster)
+    for server in cluster.servers.values():
+        server.turn(events.Stopping())
+    assert cluster.run(1, lambda: cluster[3].node.log.last == leader.node.log.last)
 
 
 def test_batch_is_limited_in_size() -> None:

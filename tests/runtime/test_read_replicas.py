@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from pathlib import Path
 
+import anyio
 import pytest
 from attrs import evolve
 from cluster_kit import MemoryCluster, eventually, leader_of, with_timing
@@ -93,6 +94,21 @@ async def test_replica_reads_see_acknowledged_writes(tmp_path: Path) -> None:
             assert await reader.available("a") == stock
             assert await reader.available("a", read="local") == stock
         assert replica.status().role == "learner"
+
+
+async def test_learner_has_every_acknowledged_command_after_the_voter_stops(tmp_path: Path) -> None:
+    shop = NarrowCluster(tmp_path, brisk())
+    async with AsyncExitStack() as stack:
+        voter, learner = await grown(shop, stack, 2)
+        client = await stack.enter_async_context(shop.client())
+        await client.put_item("a")
+        log, copy = voter._engine.node.log, learner._engine.node.log
+        with anyio.fail_after(10):
+            while log.last_index - copy.last_index < 3:  # Until the voter holds entries back.
+                await client.receive({"a": 1})
+                await anyio.sleep(0.001)
+        await voter.stop()
+        await eventually(lambda: copy.last == log.last)
 
 
 def at(server: Cluster) -> list[Address]:
