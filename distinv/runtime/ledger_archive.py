@@ -48,7 +48,7 @@ from distinv.inventory.protocol.history import Record, fingerprint
 from distinv.inventory.protocol.queries import LedgerQuery
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.horizon import NEVER
-from distinv.inventory.state.ledger import first_seq_at, ledger_page
+from distinv.inventory.state.ledger import ledger_page
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.state.tables import Tables
 from distinv.model import LedgerEntry, Page
@@ -180,7 +180,7 @@ def _last_before(path: Path, before: int | datetime) -> Record | None:
     def find(database: sqlite3.Connection) -> Record | None:
         state, ledger = read_state(database), LedgerReader(database)
         if isinstance(before, datetime):
-            end = first_seq_at(ledger, time_us_of(before), state.seq)
+            end = ledger.first_seq_at(time_us_of(before), state.seq)
         else:
             end = min(before, state.seq + 1)
         return state.horizon.remaining(ledger.last_record(end - 1))

@@ -122,26 +122,13 @@ def _bounds(
     """Return the first and last seq that the page may contain."""
     first, last = max(first_seq, query.since_seq or 1), last_seq
     if query.since_us is not None:
-        first = max(first, first_seq_at(reader, query.since_us, last_seq))
+        first = max(first, reader.first_seq_at(query.since_us, last_seq))
     if query.after is not None:
         if query.newest_first:
             last = min(last, query.after[0])
         else:
             first = max(first, query.after[0])
     return first, last
-
-
-def first_seq_at(reader: LedgerReader, time_us: int, last_seq: int) -> int:
-    """Find the first seq applied at or after `time_us` by bisection; time never decreases."""
-    low, high = 1, last_seq + 1
-    while low < high:
-        middle = (low + high) // 2
-        row = next(reader.rows(middle), None)
-        if row is None or row[1] >= time_us:
-            high = middle
-        else:
-            low = row[0] + 1
-    return low
 
 
 def _records(

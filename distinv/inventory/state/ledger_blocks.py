@@ -76,6 +76,18 @@ class LedgerReader:
         """Return the record of the last accepted command whose seq is at most `up_to`."""
         return next(self.records(last=up_to, newest_first=True), None)
 
+    def first_seq_at(self, time_us: int, last_seq: int) -> int:
+        """Find the first seq applied at or after `time_us` by bisection; time never decreases."""
+        low, high = 1, last_seq + 1
+        while low < high:
+            middle = (low + high) // 2
+            row = next(self.rows(middle), None)
+            if row is None or row[1] >= time_us:
+                high = middle
+            else:
+                low = row[0] + 1
+        return low
+
     def rows(
         self, first: int = FIRST_SEQ, last: int = LAST_SEQ, *, newest_first: bool = False
     ) -> Iterator[Row]:

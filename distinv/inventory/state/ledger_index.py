@@ -306,21 +306,12 @@ class LedgerIndex:
             self.keys.write_shard(step % SHARDS)
             self.references.write_shard(step % SHARDS)
             if step % SHARDS == 0:
-                self._expired_to = self._last_seq_until(expired_us, last_seq)
+                ledger = LedgerReader(self._database)
+                self._expired_to = ledger.first_seq_at(expired_us + 1, last_seq) - 1
             self.keys.merge(step, self._expired_to)
         self._step += steps
         # Every shard has been written since these steps, so their entries are in the tables.
         self._database.execute("DELETE FROM index_steps WHERE step <= ?", (self._step - SHARDS,))
-
-    def _last_seq_until(self, time_us: int, last_seq: int) -> int:
-        """Return the highest seq up to which no ledger row is newer than `time_us`."""
-        ledger = LedgerReader(self._database)
-
-        def is_newer(seq: int) -> bool:
-            record = ledger.last_record(seq)
-            return record is not None and record.time_us > time_us
-
-        return bisect_left(range(1, last_seq + 1), True, key=is_newer)
 
 
 def expiry_cutoff(now_us: int, limits: Limits) -> int:
