@@ -41,6 +41,7 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
     "resolve": lambda client: client.resolve("order 1"),
     "watch": lambda client: anext(client.watch()),
     "import_file": lambda client: client.import_file(Path(__file__), kind="receive"),
+    "undo_import": lambda client: client.undo_import("delivery"),
     "export": lambda client: client.export("/nowhere/levels.csv"),
     "cluster": lambda client: client.cluster(),
     "status": lambda client: client.status(),

@@ -188,7 +188,7 @@ def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) ->
     assert answer.outcome == told  # type: ignore[union-attr]
 
 
-@pytest.mark.parametrize(("protocol", "fields"), [(1, 6), (2, 6), (3, 9)])
+@pytest.mark.parametrize(("protocol", "fields"), [(1, 6), (2, 6), (3, 10)])
 def test_history_response_omits_fields_that_an_older_client_does_not_know(
     machine: StateMachine, protocol: int, fields: int
 ) -> None:
