@@ -66,6 +66,21 @@ def test_light_load_holds_nothing_back(pause_ms: int) -> None:
         assert len({each.node.log.last_index for each in cluster.servers.values()}) == 1
 
 
+def test_nothing_is_held_back_after_a_pause() -> None:
+    cluster = CoreCluster()
+    leader = busy(cluster)
+    cluster.run(3 * HOLD_US // MS)
+    sell(cluster, leader, 3)
+    assert cluster[3].node.log.last == leader.node.log.last
+
+
+def test_entry_without_commands_is_not_held_back() -> None:
+    cluster = CoreCluster()
+    leader = busy(cluster)
+    leader.turn(events.AppendNoop())
+    assert cluster.run(1, lambda: cluster[3].node.log.last == leader.node.log.last)
+
+
 def test_held_entries_arrive_although_nothing_follows() -> None:
     cluster = CoreCluster()
     leader = busy(cluster)
@@ -80,6 +95,15 @@ def test_death_of_the_fast_follower_delays_one_commit() -> None:
     first, *later = sell(cluster, leader, 100)
     assert first <= HOLD_US + 2 * ROUND_TRIP_US
     assert max(later) < 2 * ROUND_TRIP_US
+
+
+def test_followers_are_chosen_only_after_they_have_answered_in_this_period() -> None:
+    cluster = CoreCluster()
+    leader = busy(cluster)
+    cluster[2].crash()
+    cluster.run(HOLD_US // MS + 1)
+    leader.submit(next(_NUMBERS))
+    assert sell(cluster, leader)[0] < 3 * ROUND_TRIP_US
 
 
 @pytest.mark.parametrize("sync_us", [500, 4 * MS, 200 * MS])
