@@ -167,7 +167,7 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """Indexed keys up to this time stay expired, even if `Limits.keys_kept_us` is increased."""
     horizon: Horizon = NO_HORIZON
     archived_before: int | None = None
-    """In an archive file, the seq or time that it was made for. Using it as a store clears this."""
+    """In an archive file, the seq after its last archived command. Use as a store clears this."""
 
     @property
     def position(self) -> Position:
