@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import assert_never
 
 from distinv.credentials import Claims, bit_of
-from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, parse_session_key
+from distinv.inventory.protocol.commands import OPERATION_SINCE, Archive, Command, parse_session_key
 from distinv.inventory.protocol.declarations import (
     ItemEntry,
     LocationEntry,
@@ -42,6 +42,11 @@ def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) 
     `seq` is the seq of the last applied command.
     """
     for operation in command.operations:
+        if isinstance(operation, Archive):
+            return (
+                f"{claims.name} may not archive the history of all locations: its credential is "
+                f"limited to {', '.join(claims.locations)}; use one without locations"
+            )
         for target in operation.touches():
             for location in _locations(target, tables, seq):
                 if location not in claims.locations:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import timedelta
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -27,8 +28,9 @@ from distinv.api.calls import Call
 from distinv.api.values import receipt_of
 from distinv.api.watching import Watch
 from distinv.config import Limits
+from distinv.credentials import make_claims
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.commands import Archive, LineRow, Ship
+from distinv.inventory.protocol.commands import Archive, Command, LineRow, Ship
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state.horizon import NEVER
@@ -265,3 +267,44 @@ def test_servers_agree_whatever_their_blocks_and_restarts(tmp_path: Path) -> Non
     assert count(log.machine, "reference_index") == 0 == count(log.machine, "ledger_references")
     prepared = query_builders.ledger(reference="r7")
     assert not prepared.value(log.machine.query(prepared.encode())).items
+
+
+def test_credential_limited_to_locations_cannot_archive(shop: CheckedStore) -> None:
+    command = Command((operation(shop.machine, 1),))
+    assert shop.machine.check_command_access(command, make_claims("boss", "operate")) == ""
+    limited = make_claims("shop", "operate", locations=["main"])
+    assert "history of all locations" in shop.machine.check_command_access(command, limited)
+
+
+def test_reservations_are_found_by_reference_without_a_scan() -> None:
+    """This holds during the removal, and however many reservations were open at the horizon."""
+    with CheckedStore(":memory:", Limits(page_scan_rows=16)) as store:
+        store.put_item("A")
+        store.receive({"A": 99})
+        for number in range(20):
+            store.commit(store.reserve({"A": 1}, reference=f"other-{number}"))
+        released = store.release(store.reserve({"A": 1}, reference="cart"))
+        older = store.commit(store.reserve({"A": 1}, reference="cart"))
+        seq = store.seq
+        store.release(released, reference="cart")
+        store.now.now_us += WEEK_US
+        send(store, operation(store.machine, seq, step_lines=20))
+        newer = store.commit(store.reserve({"A": 1}, reference="cart"))
+        for _ in steps(store):
+            assert store.list_reservations(reference="cart").items == (older, newer)
+
+
+def test_step_counts_the_work_of_adding_to_a_large_stocktake(store: CheckedStore) -> None:
+    skus = [f"S{number}" for number in range(160)]
+    send(store, *[calls.put_item(sku).operations[0] for sku in skus[:80]])
+    send(store, *[calls.put_item(sku).operations[0] for sku in skus[80:]])
+    stocktake = store.open_count()
+    store.record_count(stocktake, dict.fromkeys(skus, 1))
+    archive_all(store)
+    list(steps(store))
+    for sku in skus[:10]:
+        store.record_count(stocktake, {sku: 2})
+    store.now.now_us += WEEK_US
+    send(store, operation(store.machine, store.seq, step_lines=30))
+    removed = [store.machine.horizon.removed[0] for _ in steps(store)]
+    assert max(after - before for before, after in pairwise(removed)) <= 4

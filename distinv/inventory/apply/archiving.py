@@ -14,7 +14,7 @@ from distinv.inventory.apply.transaction import OperationRejected, Transaction, 
 from distinv.inventory.database.replay import Reversal, Row, StoredReplay
 from distinv.inventory.database.schema import OPENING_TABLE
 from distinv.inventory.protocol.commands import Archive
-from distinv.inventory.protocol.history import Kind, Record, decode_effects, fingerprint
+from distinv.inventory.protocol.history import Effect, Kind, Record, decode_effects, fingerprint
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
@@ -33,6 +33,8 @@ This equals the size of a generation, but is part of the protocol, which the ind
 """
 _INDEX_ROWS_PER_LINE = 16
 """Number of index rows that cost about as much to remove as one ledger line."""
+_COUNT_LINES_PER_LINE = 16
+"""Number of a stocktake's lines that cost about as much to merge as one ledger line to remove."""
 
 
 @applies(Archive)
@@ -95,13 +97,8 @@ def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
     """Add the oldest rows to the opening balances, and delete them and what they finished."""
     if not horizon.has_opening:
         tables.database.execute(OPENING_TABLE)
-    records, removed, needs_sweep = _next_rows(tables, horizon)
     replay = StoredReplay(tables.database, horizon)
-    for record in records:
-        # Inconsistencies are not reported here. They remain in the balances for `verify` to find.
-        for found in replay.add(record):
-            if not isinstance(found, str):
-                _delete(tables, found)
+    records, removed, needs_sweep = _replay_step(tables, horizon, replay)
     replay.write()
     references = [(text, record.seq) for record in records for text in references_of(record)]
     tables.ledger.remove(removed, references)
@@ -114,8 +111,13 @@ def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
     )
 
 
-def _next_rows(tables: Tables, horizon: Horizon) -> tuple[list[Record], HistoryPosition, bool]:
-    """Return the records of one step, their end, and whether the index must be swept next."""
+def _replay_step(
+    tables: Tables, horizon: Horizon, replay: StoredReplay
+) -> tuple[list[Record], HistoryPosition, bool]:
+    """Replay the records of one step, and delete what they finished.
+
+    Return the records, their end, and whether the index must be swept next.
+    """
     records: list[Record] = []
     end, room = horizon.removed, horizon.step_lines
     for seq, number, time_us, actor, body in tables.ledger.rows_after(end):
@@ -125,16 +127,27 @@ def _next_rows(tables: Tables, horizon: Horizon) -> tuple[list[Record], HistoryP
             return records, end, True
         if room <= 0:
             return records, end, False
-        records.append(Record(seq, time_us, actor, decode_effects(seq, body)))
+        record = Record(seq, time_us, actor, decode_effects(seq, body))
+        room -= sum([_lines_of(effect, replay) for effect in record.effects])
+        # Inconsistencies are not reported here. They remain in the balances for `verify` to find.
+        for found in replay.add(record):
+            if not isinstance(found, str):
+                _delete(tables, found)
+        records.append(record)
         end = seq, number
-        room -= _lines_of(records[-1])
     return records, (horizon.seq, 0), True
 
 
-def _lines_of(record: Record) -> int:
-    # Keys do not count, because servers that were upgraded from schema 2 disagree about them.
-    effects = [effect for effect in record.effects if effect.kind != Kind.KEY]
-    return sum([1 + len(each.lines) + len(getattr(each.subject, "lines", ())) for each in effects])
+def _lines_of(effect: Effect, replay: StoredReplay) -> int:
+    """Return the cost of replaying an effect, in ledger lines."""
+    if effect.kind == Kind.KEY:
+        return 0  # Servers that were upgraded from schema 2 disagree about keys.
+    subject = effect.subject
+    lines = 1 + len(effect.lines) + len(getattr(subject, "lines", ()))
+    # Recording a single line rebuilds the whole stocktake.
+    if isinstance(subject, CountRow) and (whole := replay.counts.get(subject.id)) is not None:
+        lines += len(whole.lines) // _COUNT_LINES_PER_LINE
+    return lines
 
 
 def _delete(tables: Tables, row: Row) -> None:

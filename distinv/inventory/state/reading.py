@@ -263,37 +263,35 @@ class Reader:
 
     def _ids_for_reference(self, reference: str) -> set[int] | None:
         """Return the ids of reservations that may have this reference, according to the ledger's
-        index.
+        index. Some of them may be archived.
 
         Return None if there are too many matches. The caller then scans the table instead.
         """
         ledger = self._tables.ledger
-        horizon = ledger.horizon
-        if horizon.removed < (horizon.seq, 0):
-            return None
-        candidates = ledger.seqs_of_reference(reference, horizon.seq + 1, self.seq)
+        removed_seq, removed_id = ledger.horizon.removed[0], ledger.horizon.last_reservation
+        candidates = ledger.seqs_of_reference(reference, removed_seq + 1, self.seq)
         most = self._limits.page_scan_rows // 4  # Each candidate may need a block decompressed.
         seqs = list(islice(candidates, most + 1))
-        # Reservations that were open at the horizon were created by commands that are archived.
+        # The index lacks the reservations that removed commands created. Only those that were still
+        # open remain in the table, so `Limits.reservations_max` bounds this scan.
         older = self._tables.database.execute(
-            "SELECT id FROM reservations WHERE id <= ? LIMIT ?",
-            (horizon.last_reservation, most + 1),
+            "SELECT id FROM reservations WHERE id <= ? AND instr(body, ?) LIMIT ?",
+            (removed_id, msgspec.msgpack.encode(reference), most + 1),
         ).fetchall()
         if len(seqs) + len(older) > most:
             return None
         return {number for (number,) in older} | {
             effect.subject.id
-            for seq in seqs
-            if (record := ledger.record(seq)) is not None
+            for record in filter(None, map(ledger.reader.record, seqs))
             for effect in record.effects
-            if isinstance(effect.subject, ReservationRow) and not horizon.covers(effect.subject)
+            if isinstance(effect.subject, ReservationRow) and effect.subject.id > removed_id
         }
 
     def _numbered(self, numbers: set[int], query: ReservationsQuery) -> Iterator[ReservationRow]:
         for number in sorted(numbers, reverse=query.newest_first):
             after = query.after
             if after is None or (number < after if query.newest_first else number > after):
-                row = self._tables.reservations.rows.get(number)
+                row = next(self._tables.reservations.rows.read("WHERE id = ?", number), None)
                 if row is None:
                     raise StorageError(f"the store is damaged: reservation {number} is missing")
                 yield row
