@@ -22,6 +22,7 @@ from reference_model_kit import LIMITS, Workload, reworded
 from distinv import InventoryStore, calls
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands
+from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import (
     OPENING,
     Operation,
@@ -41,6 +42,7 @@ def test_reference_model_covers_every_builder_and_operation() -> None:
     assert set(COMMANDS) == set(calls.__all__) - {"Call", "execute"}
     state, draw = ReferenceModel().state, Draw(Random(0))
     drawn = [build([(name, draw.arguments(name, state))]) for name in [*COMMANDS] * 30]
+    drawn.append(build([("archive", ARCHIVE.draw(draw, state))]))  # It has no public builder.
     assert {type(call.operations[0]) for call in drawn} == set(get_args(commands.Operation))
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from attrs import evolve
 from inventory_kit import DAY_US, CheckedStore, Log, outcome
 
 from distinv import (
@@ -35,6 +36,7 @@ from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.ledger_index import GENERATION_BITS
 from distinv.runtime.snapshots import MemorySnapshots
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
@@ -308,3 +310,55 @@ def test_step_counts_the_work_of_adding_to_a_large_stocktake(store: CheckedStore
     send(store, operation(store.machine, store.seq, step_lines=30))
     removed = [store.machine.horizon.removed[0] for _ in steps(store)]
     assert max(after - before for before, after in pairwise(removed)) <= 4
+
+
+def archive_in(log: Log, seq: int, **fields: int) -> Any:
+    call = Call((operation(log.machine, seq, **fields),), None, receipt_of)
+    return outcome(log.send(log.open(len(log.entries)), 1, call))
+
+
+def test_key_from_before_the_first_timestamp_prevents_archiving() -> None:
+    log = Log()
+    log.now_us = 0
+    log.append(ClusterSettings(3, encode_limits(Limits(), 3)))
+    log.send(log.open(), 1, Call(calls.put_item("A").operations, "k", receipt_of))
+    log.now_us = 2 * WEEK_US
+    assert not isinstance(archive_in(log, 1), Accepted)
+    log.now_us += WEEK_US
+    assert isinstance(archive_in(log, 1), Accepted)
+
+
+def test_longer_retention_does_not_revive_a_stored_key_of_an_archived_command() -> None:
+    limits = Limits(keys_max=100, keys_forgotten=1)
+    log = Log(limits=limits)
+    log.append(ClusterSettings(3, encode_limits(limits, 3)))
+    commands = [Call(calls.put_item("A").operations, f"k{n}", receipt_of) for n in range(9)]
+    session = log.open()
+    for number, command in enumerate(commands, 1):
+        log.send(session, number, command)
+    log.now_us += WEEK_US
+    assert isinstance(archive_in(log, 9), Accepted)
+    log.append(ClusterSettings(3, encode_limits(evolve(limits, keys_kept_us=2 * WEEK_US), 3)))
+    again = outcome(log.send(log.open(99), 1, commands[-1]))
+    assert isinstance(again, Accepted)
+    assert (again.replayed, log.machine.problems()) == (False, [])
+
+
+def test_reference_index_is_swept_in_every_generation() -> None:
+    log = Log(limits=SMALL)
+    log.append(ClusterSettings(3, encode_limits(SMALL, 3)))
+    session = log.open()
+    log.send(session, 1, calls.put_item("A"))
+    for number in range(2, 600):
+        if number == 300:
+            log.machine._execution.skipped_to = 1 << GENERATION_BITS
+        log.send(session, number, calls.receive({"A": 1}, reference=f"r{number}"), number)
+        log.machine.flush()
+    parts = "(SELECT DISTINCT part FROM reference_index)"
+    assert count(log.machine, parts) == 2
+    log.now_us += WEEK_US
+    assert isinstance(archive_in(log, log.machine.seq, step_lines=10_000), Accepted)
+    while (due_us := log.machine.due_us) is not None:
+        log.now_us = due_us
+        log.append()
+    assert (count(log.machine, parts), log.machine.problems()) == (0, [])
