@@ -32,6 +32,7 @@ from distinv.api import query_builders
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
+    InvalidRequest,
     OutcomeUnknown,
     ReservationClosed,
     StorageError,
@@ -44,7 +45,7 @@ from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import KeyUse, Record, replayed_outcome
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import Cursor, Reservation, ReservationState
+from distinv.model import Cursor, Reservation, ReservationState, datetime_of
 from distinv.partitions.requests import Requests, gather, raise_first, try_each
 from distinv.partitions.results import merged
 from distinv.partitions.routing import RESERVED
@@ -158,7 +159,7 @@ async def apply_decision(
         # There can be extra reservations if a caller resumed after the idempotency key of its step
         # had expired.
         found = await find(requests, number, reference=attempt.reference)
-        if not found:
+        if not found or await _may_be_surplus(requests, number, found[0], decision):
             raise lost_reservation(attempt, number)
         for surplus in found[1:]:
             await requests.send(number, Release(surplus.id))
@@ -167,6 +168,24 @@ async def apply_decision(
         return await fulfill(requests, attempt, number, found[0].id, about, key)
 
     return sale(replayed_outcome(decision), await gather(others, complete))
+
+
+async def _may_be_surplus(
+    requests: Requests, number: int, secondary: Reservation, decision: Record
+) -> bool:
+    """Return whether the partition may have archived the real secondary, which was fulfilled.
+
+    The real one was made before the decision. Clock skew can only cause a needless error, and only
+    for an order that is old enough to be archived.
+    """
+    decided_at = datetime_of(decision.time_us)
+    if secondary.state not in OPEN or secondary.created_at <= decided_at:
+        return False
+    try:
+        await requests.query(number, query_builders.ledger(since=decided_at, limit=1))
+    except InvalidRequest:  # That time is archived.
+        return True
+    return False
 
 
 async def fulfill(
@@ -275,7 +294,6 @@ def lost_reservation(attempt: Attempt, number: int) -> StorageError:
     return StorageError(
         f"partition {number} no longer has its reservation for {attempt.reference}. Either the "
         "partition was restored from a backup, or the reservation was archived or released "
-        "manually. "
-        "Compare the ledgers of the partitions. Then fulfill or release each reservation that "
-        "has this reference."
+        "manually. Compare the ledgers and archives of the partitions. Then fulfill or release "
+        "each reservation that has this reference."
     )
