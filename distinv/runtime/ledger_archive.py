@@ -1,6 +1,7 @@
 """Move old history into a file, and read that file. For data of dissolved clusters, see `archive`.
 
-An archive file is a complete copy of the store, so `verify` and `restore` accept it too.
+An archive file is a complete copy of the store, so `verify` and `restore` accept it too. It is
+marked with the end of the archived range, and `read_ledger` shows only that range.
 
 Invariant: the `Archive` command is sent only after a verified file that contains the history is
 durable under its final name. Before that, a crash changes nothing. After that, a second run finds
@@ -15,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from datetime import datetime
 from pathlib import Path
-from time import sleep
+from time import sleep, time_ns
 from typing import Any
 
 import msgspec
@@ -46,18 +47,22 @@ from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.commands import Archive, Metadata
 from distinv.inventory.protocol.history import Record, fingerprint
 from distinv.inventory.protocol.queries import LedgerQuery
+from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger import ledger_page
-from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
+from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.tables import Tables
-from distinv.model import LedgerEntry, Page
+from distinv.model import LedgerEntry, Page, datetime_of
 from distinv.runtime.backup import check_target, publish
 from distinv.runtime.download import download_backup
 from distinv.runtime.restore import first_problem, read_with, reporting_os_errors
 from distinv.wire.shared_limits import with_shared_limits
 
 _POLL_S = 0.01
+_CLUSTER_STEP_LINES = 250
+"""Sales wait for each step of the removal, so a cluster takes small steps."""
+_STORE_STEP_LINES = 5_000
 
 
 @frozen
@@ -85,7 +90,11 @@ async def archive_cluster(
         StorageError: The file cannot be written, or is damaged.
     """
     return await _archive(
-        backend_of(client), lambda copy: download_backup(client, copy), before, path
+        backend_of(client),
+        lambda copy: download_backup(client, copy),
+        before,
+        path,
+        _CLUSTER_STEP_LINES,
     )
 
 
@@ -110,7 +119,7 @@ def archive_store(
     with InventoryStore(
         store, name=name, limits=with_shared_limits(LIMITS, state.limits)
     ) as opened:
-        archived = run_now(_archive(backend_of(opened), save, before, path))
+        archived = run_now(_archive(backend_of(opened), save, before, path, _STORE_STEP_LINES))
         start = opened.machine.horizon.removed[0]
         while (horizon := opened.machine.horizon).due_us != NEVER:
             report("removing the history", horizon.removed[0] - start, horizon.seq - start)
@@ -124,6 +133,7 @@ async def _archive(
     save: Callable[[Path], Awaitable[object]],
     before: int | datetime,
     path: Path,
+    step_lines: int,
 ) -> Archived | None:
     """`save` must write a verified copy of the store to the path that it is given."""
     with reporting_os_errors(path):
@@ -135,12 +145,13 @@ async def _archive(
                 await save(copy)
                 if (found := _last_before(copy, before)) is None:
                     return None
-                await backend.run_blocking(lambda: _mark_as_archive(copy, before))
+                _check_age(found, _state_of(copy))
+                await backend.run_blocking(lambda: _mark_as_archive(copy, found.seq + 1))
                 publish(copy, path)
                 last = found
     note = f"up to seq {last.seq}, in {path.name!a}"[: LIMITS.note_chars]
     operation = Archive(
-        last.seq, fingerprint(last), _state_of(path).horizon.seq, about=Metadata(note=note)
+        last.seq, fingerprint(last), _state_of(path).horizon.seq, step_lines, Metadata(note=note)
     )
     try:
         await backend.send(Call((operation,), None, receipt_of), None)
@@ -160,9 +171,8 @@ def _resume(path: Path, before: int | datetime) -> Record:
         state = EMPTY_STATE
     if state.archived_before is None:
         raise ConfigError(taken.format("is not an archive"))
-    end = state.time_us if isinstance(before, datetime) else state.seq + 1
-    is_complete = _number_of(before) <= end or _number_of(before) == state.archived_before
-    if not is_complete or (last := _last_before(path, before)) is None:
+    last = _last_before(path, before)
+    if last is None or last.seq + 1 != state.archived_before:
         raise ConfigError(taken.format("holds another part of the history"))
     _verify(path, path)
     sync_file(path)
@@ -170,8 +180,13 @@ def _resume(path: Path, before: int | datetime) -> Record:
     return last
 
 
-def _number_of(before: int | datetime) -> int:
-    return time_us_of(before) if isinstance(before, datetime) else min(before, LAST_SEQ)
+def _check_age(last: Record, state: StoreState) -> None:
+    """Reject recent history before the inventory does, so that no useless file is left."""
+    now_us = max(state.time_us, time_ns() // 1_000)
+    latest_us = now_us - with_shared_limits(LIMITS, state.limits).keys_kept_us
+    if last.time_us > latest_us:
+        latest = datetime_of(max(0, latest_us)).isoformat(timespec="seconds")
+        raise Rejected(f"{error_of(Reason.TOO_RECENT, latest)} Nothing was removed.")
 
 
 def _last_before(path: Path, before: int | datetime) -> Record | None:
@@ -201,11 +216,11 @@ def _verify(path: Path, origin: Path) -> None:
         raise StorageError(f"{origin} is damaged ({problem}), so no history was removed")
 
 
-def _mark_as_archive(copy: Path, before: int | datetime) -> None:
+def _mark_as_archive(copy: Path, before: int) -> None:
     """Mark and sync the file. A live store or a rotating backup must never pass for an archive."""
     try:
         with closing(open_second(str(copy))) as database:
-            state = replace(read_state(database), archived_before=_number_of(before))
+            state = replace(read_state(database), archived_before=before)
             database.execute("REPLACE INTO state VALUES (1, ?)", (msgspec.msgpack.encode(state),))
             database.execute("PRAGMA journal_mode = DELETE")  # The data must not stay in a log.
     except sqlite3.Error as error:
@@ -217,22 +232,23 @@ def _mark_as_archive(copy: Path, before: int | datetime) -> None:
 def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
     """Read up to `limit` ledger entries (all if 0) from an archive, a backup or a store's file.
 
-    `filters` are those of `ledger`. The file is not changed. Raises ConfigError, InvalidRequest or
-    StorageError.
+    An archive gives only the entries that it took over. `filters` are those of `ledger`. The file
+    is not changed. Raises ConfigError, InvalidRequest or StorageError.
     """
 
     def read(database: sqlite3.Connection) -> Page[LedgerEntry]:
         state = read_state(database)
         tables = Tables(database, LIMITS, state)
+        seq = state.seq if state.archived_before is None else state.archived_before - 1
         entries: list[LedgerEntry] = []
         after = None
         while True:
             prepared = query_builders.ledger(after=after, limit=LIMITS.page_rows, **filters)
             assert isinstance(prepared.query, LedgerQuery)
-            page = prepared.read(ledger_page(tables, prepared.query, state.seq, LIMITS))
+            page = prepared.read(ledger_page(tables, prepared.query, seq, LIMITS))
             entries += page
             if (after := page.next) is None or 0 < limit <= len(entries):
-                return Page(tuple(entries[: limit or None]), None, state.seq, page.archived_to)
+                return Page(tuple(entries[: limit or None]), None, seq, page.archived_to)
 
     _state_of(path)
     return read_with(path, read)

@@ -71,8 +71,10 @@ def test_yearly_archives_together_hold_the_whole_history(store: Path, tmp_path: 
     assert not first.exists()
     assert archive_store(store, new_year(2021), first).seq == 2
     assert archive_store(store, 5, second).seq == 4
+    for filters in ({}, {"sku": "MUG"}, {"newest_first": True}, {"since": 1}):
+        assert [references(path, **filters) for path in (first, second)] == [["2020"], ["2021"]]
     assert references(first, reference="2020") == ["2020"]
-    assert references(second, sku="MUG") == ["2021", "2022", "today"]
+    assert references(first, reference="2021") == references(first, since=new_year(2022)) == []
     assert references(store) == ["2022", "today"]
     assert [verify(path).problems for path in (first, second, store)] == [(), (), ()]
     assert verify(store).records == 5
@@ -100,6 +102,7 @@ def test_too_recent_date_removes_nothing_and_can_be_corrected(store: Path, tmp_p
     with pytest.raises(Rejected, match=r"latest date .* Nothing was removed"):
         archive_store(store, new_year(3000), tmp_path / "old")
     assert len(references(store)) == 4
+    assert not (tmp_path / "old").exists()
     assert archive_store(store, new_year(2021), tmp_path / "old").seq == 2
 
 
@@ -110,14 +113,15 @@ def test_only_a_matching_intact_archive_is_reused(store: Path, tmp_path: Path) -
             archive_store(store, new_year(2021), path)
     old = tmp_path / "old"
     archive_store(store, new_year(2021), old)
-    with pytest.raises(ConfigError, match="holds another part"):
-        archive_store(store, new_year(3000), old)
+    for year in (2020, 2022, 3000):
+        with pytest.raises(ConfigError, match="holds another part"):
+            archive_store(store, new_year(year), old)
     with pytest.raises(ConfigError, match="must not be changed"):
         archive_store(old, new_year(2021), tmp_path / "other")
     with closing(sqlite3.connect(old)) as database, database:
         database.execute("DELETE FROM ledger WHERE seq = 4")
     with pytest.raises(StorageError, match="no history was removed"):
-        archive_store(store, new_year(2023), old)
+        archive_store(store, new_year(2021), old)
     assert len(references(store)) == 3
 
 
@@ -189,6 +193,7 @@ async def test_idle_cluster_removes_the_history_and_a_stopped_server_catches_up(
         for _ in range(10):
             last = await till.ship({"MUG": 1})
         await anyio.sleep(2)
+        await till.put_item("CUP")  # This puts the virtual time into the store.
         with pytest.raises(PermissionDenied):
             await archive_cluster(other, last.seq, tmp_path / "old")
         for _ in range(2):
@@ -200,7 +205,7 @@ async def test_idle_cluster_removes_the_history_and_a_stopped_server_catches_up(
         assert [each.problems() for each in machines] == [[]] * 3
         assert [entry.seq for entry in await till.ledger()] == [last.seq]
         await download_backup(cron, tmp_path / "backup")
-    assert verify(tmp_path / "backup").records == 3
-    assert len(read_ledger(tmp_path / "old", 0)) == 11
+    assert verify(tmp_path / "backup").records == 4
+    assert len(read_ledger(tmp_path / "old", 0)) == 10
     restore(tmp_path / "backup", tmp_path / "node")
     assert verify(tmp_path / "node").problems == ()
