@@ -474,7 +474,8 @@ _encode = msgspec.json.Encoder(enc_hook=dict).encode
 def as_json(value: Any) -> bytes:
     """Encode a response body as JSON, converting the cursor of a page to text."""
     if isinstance(value, Page):
-        value = {"items": value.items, "next": encode_cursor(value.next), "as_of": value.as_of}
+        page = {"items": value.items, "next": encode_cursor(value.next), "as_of": value.as_of}
+        value = page | {"archived_to": value.archived_to} if value.archived_to else page
     receipt = value.receipt if isinstance(value, Outcome) else value
     if isinstance(receipt, Receipt):
         _ = receipt.levels  # Levels are computed lazily, and the encoder skips unset fields.

@@ -11,7 +11,7 @@ import attrs
 import msgspec
 
 from distinv.api.calls import IMPLICIT_TRUE
-from distinv.model import Page
+from distinv.model import LedgerEntry, Page
 from distinv.web.docstrings import description_of
 
 _SIMPLE: dict[Any, dict[str, Any]] = {
@@ -73,7 +73,10 @@ class Schemas:
             "next": next_page,
             "as_of": _SIMPLE[int],
         }
-        return {"type": "object", "properties": properties, "required": list(properties)}
+        required = list(properties)
+        if kind is LedgerEntry:
+            properties["archived_to"] = _SIMPLE[int]
+        return {"type": "object", "properties": properties, "required": required}
 
     def inline(self, kind: type[msgspec.Struct]) -> dict[str, Any]:
         """Return the full schema of a body or query string, rather than a reference."""

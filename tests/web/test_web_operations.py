@@ -9,8 +9,8 @@ import subprocess
 
 import pytest
 
-from distinv import InventoryClient
-from distinv.web import app
+from distinv import InventoryClient, Page
+from distinv.web import app, operations
 
 pytestmark = pytest.mark.anyio
 
@@ -128,3 +128,8 @@ async def test_watch_event_includes_the_ledger_entries_of_every_order(call):
     assert [entry["reference"] for entry in change["entries"]] == ["a", "b"]
     schemas = (await call("GET", "/openapi.json")).json["components"]["schemas"]
     assert set(schemas["Change"]["properties"]) == set(change)
+
+
+def test_ledger_page_says_when_older_entries_are_archived():
+    assert b'"archived_to":7' in operations.as_json(Page((), None, 9, 7))
+    assert b"archived_to" not in operations.as_json(Page((), None, 9))
