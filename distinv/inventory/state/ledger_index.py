@@ -27,6 +27,7 @@ import msgspec
 from distinv.config import Limits
 from distinv.errors import StorageError
 from distinv.inventory.protocol.history import KeyUse, Record
+from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 
 SHARDS = 256
@@ -113,10 +114,8 @@ class HashIndex:
 
     def _write_shard(self, shard: int, parts: list[int]) -> None:
         """Move one shard into the table. `parts` gives the part of each entry."""
-        self._database.executemany(
-            f"INSERT OR IGNORE INTO {self._TABLE} VALUES (?, ?, ?)",
-            zip(parts, self._hashes[shard], self._seqs[shard], strict=True),
-        )
+        rows = sorted(zip(parts, self._hashes[shard], self._seqs[shard], strict=True))
+        insert_rows(self._database, f"INSERT OR IGNORE INTO {self._TABLE}", rows)
         self._clear(shard)
         self.unlogged = []
 

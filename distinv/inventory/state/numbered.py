@@ -15,6 +15,7 @@ import msgspec
 from distinv.errors import StorageError
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.horizon import NO_HORIZON
 
@@ -109,7 +110,7 @@ class NumberedTable(Generic[R]):
                 self.digest_change -= contribution(name, *old)
             rows.append((number, row.state, _encode(row)))
             self.digest_change += contribution(name, *rows[-1])
-        self._database.executemany(f"REPLACE INTO {name} VALUES (?, ?, ?)", rows)
+        insert_rows(self._database, f"REPLACE INTO {name}", rows)
         self.changed = {}
         self._written = self.last
 

@@ -20,6 +20,7 @@ from distinv.inventory.database.schema import StoreState
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
 from distinv.inventory.protocol.rejections import Reason, error_of
+from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.cells import (
     DIGEST_MODULUS,
     LOW,
@@ -512,7 +513,7 @@ class Tables:
             cell.contribution = new
             rows.append(row[1:])
         self.digest_sum = (self.digest_sum + change) % DIGEST_MODULUS
-        self.database.executemany("REPLACE INTO levels VALUES (?, ?, ?, ?, ?, ?, ?)", rows)
+        insert_rows(self.database, "REPLACE INTO levels", rows)
 
     def _write_items(self) -> None:
         put, gone = [], []
