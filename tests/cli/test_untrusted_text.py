@@ -71,6 +71,7 @@ NO_NAMES = {
     "import",
     "verify",
     "backup",
+    "archive",
     "restore",
     "recover",
     "keygen",

@@ -109,6 +109,9 @@ class StubEngine:
     def refused(self, peer: int, now: int) -> None:
         self.notes.append(("refused", peer))
 
+    def on_stopping(self, now: int) -> None:
+        pass
+
     def deadline(self) -> int:
         return self.due
 
