@@ -166,8 +166,8 @@ def make_parser() -> argparse.ArgumentParser:
         "--orders",
         metavar="N",
         type=int,
-        help="orders in the store (default: 1,000,000; 3,000,000 for long-day; 10,000,000 for "
-        "sizing; 30,000 with --quick)",
+        help="orders in the store (default: 1,000,000; 3,000,000 for long-day; "
+        "30,000 with --quick)",
     )
     parser.add_argument(
         "--cache", metavar="DIR", type=Path, help="keep the stores in DIR, to build them only once"

@@ -1,9 +1,9 @@
 """Measures what a history of orders costs in disk space, memory and time.
 
-Stores of three sizes are built in this process (see `stores.py`). A fourth, ten times as large, is
-mostly synthetic (see `padding.py`). In each round, one server starts on each store and takes orders
-and carts. Backup, verify and restore are measured only up to `MAINTAINED_MAX` orders, because they
-read the whole history.
+Stores of two sizes are built in this process (see `stores.py`). Two more, 10 and 100 times as
+large, are mostly synthetic (see `padding.py`). In each round, one server starts on each store and
+takes orders and carts. Backup, verify and restore are measured only on real stores of up to
+`MAINTAINED_MAX` orders, because they read the whole history.
 """
 
 from __future__ import annotations
@@ -18,13 +18,12 @@ from typing import Any
 
 from benchmarks import maintenance
 from benchmarks.figures import MEGABYTE, show_figures, summary
-from benchmarks.history import LINES, History
+from benchmarks.history import LINES, ORDERS, History
 from benchmarks.machine import peak_bytes, resident_bytes
 from benchmarks.orders import CHECKOUT, Books, Workload
 from benchmarks.peers.ours import Running
 from benchmarks.stores import Shop, padded_store_of, servers_on, store_of
 
-ORDERS = 10_000_000
 MAINTAINED_MAX = 1_000_000
 EXTRAPOLATED = 100_000_000
 USUAL = Workload("64 callers, 3 lines per order", 64, lines=LINES)
@@ -70,13 +69,13 @@ async def serve(store: Path, orders: int, directory: Path, seconds: float) -> di
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
     largest = options.orders or ORDERS
-    histories = [History(max(1, largest // part), options.cache) for part in (100, 10, 1)]
-    stores = [store_of(each) for each in histories]
-    histories.append(History(10 * largest, options.cache))
-    stores.append(padded_store_of(histories[-1], real=histories[1].orders // 4))
+    sizes = (max(1, largest // 10), largest, 10 * largest, 100 * largest)
+    histories = [History(orders, options.cache) for orders in sizes]
+    stores = [store_of(each) for each in histories[:2]]
+    stores += [padded_store_of(each, real=largest // 4) for each in histories[2:]]
     rows: list[dict[str, Any]] = [
-        {"orders": each.orders, "bytes": store.stat().st_size, "synthetic": store == stores[-1]}
-        for each, store in zip(histories, stores)
+        {"orders": orders, "bytes": store.stat().st_size, "synthetic": orders > largest}
+        for orders, store in zip(sizes, stores)
     ]
     rounds: list[list[dict[str, float]]] = [[] for _ in histories]
     for _ in range(options.curve_rounds):
@@ -118,7 +117,7 @@ def show(found: dict[str, Any]) -> None:
         print(f"{row['orders']:>12,}{row['bytes'] / MEGABYTE:>10,.0f}", end="")
         print(f"{row['bytes'] / row['orders']:>12,.0f}", end="")
         print("".join(f"{show_figures(row[name]):>20}" for name in COLUMNS))
-    print("\nThe last store's history is synthetic, so its size is only approximate.\n")
+    print("\nThe last two stores have synthetic histories, so their sizes are approximate.\n")
     maintained = [row for row in data["rows"] if "maintenance" in row]
     for row in maintained:
         print(f"{row['orders']:>12,} orders: {maintenance.show(row['maintenance'])}")

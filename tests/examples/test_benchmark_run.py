@@ -114,7 +114,7 @@ def test_sizing_separates_measured_from_extrapolated_figures(
     run: Run, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(sizing, "MAINTAINED_MAX", 10)
-    found = run("sizing", "--orders", "1000", "--seconds", "0.5")
+    found = run("sizing", "--orders", "100", "--seconds", "0.5")
     rows = found["sizing"]["rows"]
     assert [(row["orders"], "maintenance" in row) for row in rows] == [
         (10, True),
@@ -122,7 +122,7 @@ def test_sizing_separates_measured_from_extrapolated_figures(
         (1_000, False),
         (10_000, False),
     ]
-    assert sizing.largest_real(rows)["orders"] == 1_000
+    assert sizing.largest_real(rows)["orders"] == 100
     sizing.show(found)
     assert "minutes for verify, from 10 orders" in capfd.readouterr().out
 
