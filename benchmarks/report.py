@@ -16,6 +16,10 @@ from benchmarks.figures import show_figures
 from benchmarks.parts import PARTS, parts_of, show_part
 
 NO_PLOTS = "plots require matplotlib; run pip install -e '.[benchmarks]', then use --plot"
+MISSED_GOALS = (
+    'For the missed goals, "Where the time goes" in `docs/benchmarks.md` gives the profile and the '
+    "optimizations that were measured."
+)
 TITLES = {
     "orders": "Orders compared with PostgreSQL",
     "keyed": "Orders with and without keys, compared with JetStream",
@@ -80,7 +84,7 @@ def markdown(results: dict[str, Any], pictures: Sequence[str]) -> Iterator[str]:
         "says when and where it was measured."
     )
     if table := goals.markdown(results):
-        yield from ("", "## Goals", "", *table)
+        yield from ("", "## Goals", "", *table, "", MISSED_GOALS)
     if "orders" in results:
         yield from ("", "## Summary: distinv and PostgreSQL", "", *orders.markdown(results))
     if measured := list(ratios.measured(results)):
