@@ -1,4 +1,4 @@
-"""What an import has changed and what has been undone of it, according to the history.
+"""Reconstructs an import's changes, and any undo of them, from the history.
 
 The history keeps each command's key and notes even after the key has expired. It is the only record
 of an undo, so an undo can be repeated or resumed at any time and from any machine.

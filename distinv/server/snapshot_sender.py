@@ -158,7 +158,7 @@ class SnapshotSender:
         self._in_use_until, self._server_needs_until = now + self._timing.client_read_us, 0
 
     def failed(self, problem: str = "", now: int = 0) -> None:
-        """Record a failure, which receivers are told about until the next attempt is due."""
+        """Record a failure, and report it to receivers until the next attempt is due."""
         self._next_snapshot_at = max(self._next_snapshot_at, now + self._timing.snapshot_rest_us)
         self._making, self.wanted, self.problem = False, False, problem
 

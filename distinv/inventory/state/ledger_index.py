@@ -314,7 +314,7 @@ class LedgerIndex:
 
 
 def expiry_cutoff(now_us: int, limits: Limits) -> int:
-    """Return the time up to which keys have expired for good, even if the limit is raised.
+    """Return the time up to which keys stay expired, even if the limit is raised.
 
     This is always before `now_us`, because further commands can have that same time.
     """
