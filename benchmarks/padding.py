@@ -1,7 +1,7 @@
 """Fills a store with a synthetic history, because applying 100 million orders takes hours.
 
-The tables get the sizes and shapes that real orders would give them: as many index rows, spread
-over the same tiers and generations, and as many ledger blocks of the usual size. The rows describe
+The tables get the sizes and shapes that real orders would give them: as many index entries,
+spread over the same tiers and runs, and as many ledger blocks of the usual size. The rows describe
 no real orders, so the store serves for measuring new orders but does not pass `verify`.
 """
 
@@ -12,12 +12,19 @@ import zlib
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from random import Random
 
 import msgspec
 
 from distinv import Limits
 from distinv.inventory.database.schema import read_state
-from distinv.inventory.state.ledger_index import GENERATION_BITS, SHARDS, TIER_RATIO
+from distinv.inventory.state.ledger_index import (
+    FIRST_TIER_BITS,
+    SHARDS,
+    TIER_BITS,
+    KeyIndex,
+    ReferenceIndex,
+)
 
 BLOCK_BYTES = 5_400
 """The size of a block of three-line orders."""
@@ -33,12 +40,9 @@ def pad(path: Path, orders: int) -> None:
         database.executemany(
             "INSERT INTO ledger_blocks VALUES (?, ?)", _blocks(orders, state.time_us)
         )
-        for generation, first in enumerate(range(0, orders, 1 << GENERATION_BITS)):
-            count = min(1 << GENERATION_BITS, orders - first)
-            _add_index_rows(database, "reference_index", generation, 31, first, count)
-        for tier, count in reversed(list(enumerate(_tier_sizes(orders)))):
-            _add_index_rows(database, "key_index", -tier, 47, orders - count, count)
-        step = orders // _LIMITS.index_step_rows, orders, _encode([]), _encode([])
+        database.executemany("INSERT INTO reference_index VALUES (?, ?, ?)", _runs(orders))
+        database.executemany("INSERT INTO key_index VALUES (?, ?)", _buckets(orders))
+        step = orders // _LIMITS.index_step_rows, orders, b"", b""
         database.execute("INSERT INTO index_steps VALUES (?, ?, ?, ?)", step)
         state = msgspec.structs.replace(state, seq=orders)
         database.execute("REPLACE INTO state VALUES (1, ?)", (_encode(state),))
@@ -53,20 +57,28 @@ def _blocks(orders: int, time_us: int) -> Iterator[tuple[int, bytes]]:
 
 def _tier_sizes(keys: int) -> Iterator[int]:
     """Yield the number of keys in each tier. A tier that is being merged is half full."""
-    capacity = SHARDS * TIER_RATIO * _LIMITS.index_step_rows
+    capacity = SHARDS * _LIMITS.index_step_rows << TIER_BITS
     left = keys
     while keys > capacity:
         yield capacity // 2
-        left, capacity = left - capacity // 2, capacity * TIER_RATIO
+        left, capacity = left - capacity // 2, capacity << TIER_BITS
     yield left
 
 
-def _add_index_rows(
-    database: sqlite3.Connection, table: str, part: int, bits: int, first: int, count: int
-) -> None:
-    """Add rows whose hashes are spread evenly over all values of `bits` bits."""
-    database.execute(
-        "WITH RECURSIVE numbers(n) AS (VALUES (0) UNION ALL SELECT n + 1 FROM numbers LIMIT ?)"
-        f" INSERT INTO {table} SELECT ?, n * ?, n + ? FROM numbers",
-        (count, part, (1 << bits) // count, first),
-    )
+def _runs(orders: int) -> Iterator[tuple[int, int, bytes]]:
+    rows = _LIMITS.index_step_rows
+    for step in range(1, orders // rows + 1):
+        yield step % SHARDS, step * rows, bytes(rows * ReferenceIndex.ENTRY_BYTES)
+
+
+def _buckets(orders: int) -> Iterator[tuple[int, bytes]]:
+    """Yield the buckets of all tiers, with hashes that belong to their buckets."""
+    random, size = Random(0), KeyIndex.HASH_BYTES
+    for tier, keys in enumerate(_tier_sizes(orders)):
+        bits = FIRST_TIER_BITS + tier * TIER_BITS
+        rest, seq = 8 * size - bits, orders.to_bytes(KeyIndex.ENTRY_BYTES - size)
+        for number in range(1 << bits):
+            count = ((number + 1) * keys >> bits) - (number * keys >> bits)
+            hashes = [number << rest | random.getrandbits(rest) for _ in range(count)]
+            if hashes:
+                yield (1 << bits) + number, b"".join([each.to_bytes(size) + seq for each in hashes])

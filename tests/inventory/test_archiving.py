@@ -36,7 +36,6 @@ from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_index import GENERATION_BITS
 from distinv.runtime.snapshots import MemorySnapshots
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
@@ -344,21 +343,19 @@ def test_longer_retention_does_not_revive_a_stored_key_of_an_archived_command() 
     assert (again.replayed, log.machine.problems()) == (False, [])
 
 
-def test_reference_index_is_swept_in_every_generation() -> None:
+def test_reference_index_loses_only_the_archived_entries() -> None:
     log = Log(limits=SMALL)
     log.append(ClusterSettings(3, encode_limits(SMALL, 3)))
     session = log.open()
     log.send(session, 1, calls.put_item("A"))
     for number in range(2, 600):
-        if number == 300:
-            log.machine._execution.skipped_to = 1 << GENERATION_BITS
         log.send(session, number, calls.receive({"A": 1}, reference=f"r{number}"), number)
         log.machine.flush()
-    parts = "(SELECT DISTINCT part FROM reference_index)"
-    assert count(log.machine, parts) == 2
+    older = "reference_index WHERE last <= 300"
+    assert count(log.machine, older) > 0
     log.now_us += WEEK_US
-    assert isinstance(archive_in(log, log.machine.seq, step_lines=10_000), Accepted)
+    assert isinstance(archive_in(log, 300, step_lines=10_000), Accepted)
     while (due_us := log.machine.due_us) is not None:
         log.now_us = due_us
         log.append()
-    assert (count(log.machine, parts), log.machine.problems()) == (0, [])
+    assert (count(log.machine, older), log.machine.problems()) == (0, [])

@@ -16,7 +16,7 @@ from inventory_kit import DAY_US, Log, outcome
 from distinv import Limits, calls
 from distinv.api import query_builders
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import read_state
+from distinv.inventory.database.schema import EMPTY_STATE, add_indexes, open_database, read_state
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import HistoryQuery, encode_query
 from distinv.inventory.state import keys, ledger_blocks, ledger_index
@@ -87,15 +87,15 @@ def test_results_do_not_depend_on_blocks_steps_collisions_or_crashes(
 ) -> None:
     """A history that starts under protocol 2 is checked against plain dictionaries."""
     random = Random(seed)
-    monkeypatch.setattr(ledger_index, "GENERATION_BITS", 6)
-    monkeypatch.setattr(ledger_index, "TIER_RATIO", 2)
+    monkeypatch.setattr(ledger_index, "_RUN_ENTRIES", 3)
+    monkeypatch.setattr(ledger_index, "TIER_BITS", 1)
     monkeypatch.setattr(ledger_blocks, "_CONVERT_ROWS", 5)
     if seed % 2:  # Only 16 distinct hashes remain.
         real = ledger_index._hash
         monkeypatch.setattr(
             ledger_index,
             "_hash",
-            lambda text, size: real(text, size) >> 8 * size - 5 << 8 * size - 5,
+            lambda text, size: bytes([real(text, size)[0] & 0xF0]).ljust(size, b"\0"),
         )
     shop = Shop(tmp_path / "store", protocol=2)
     live: dict[str, tuple[int, int]] = {}
@@ -191,18 +191,49 @@ def test_key_is_live_in_the_entry_that_raises_the_retention_from_zero(shop: Shop
     assert shop.sell("a").replayed
 
 
+def entries(shop: Shop, kind: str) -> int:
+    size = (ledger_index.KeyIndex if kind == "key" else ledger_index.ReferenceIndex).ENTRY_BYTES
+    select = f"SELECT total(length(entries)) FROM {kind}_index"
+    return shop.machine._database.execute(select).fetchone()[0] // size
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_key_filter_recognizes_new_keys_and_never_hides_a_used_one(
+    monkeypatch: pytest.MonkeyPatch, restarts: bool
+) -> None:
+    monkeypatch.setattr(ledger_index, "TIER_BITS", 1)
+    monkeypatch.setattr(ledger_index, "_REFRESHED_BUCKETS", 256)
+    with closing(open_database(":memory:", durable=False)) as database:
+        add_indexes(database, EMPTY_STATE)
+        index, used = ledger_index.LedgerIndex(database, 0), []
+        for step in range(1, 1_600):
+            for _ in range(4):
+                used.append(f"used-{len(used)}")
+                index.keys.add(used[-1], len(used))
+            index.on_rows_written(4, len(used), 4, -1)
+            if restarts and step == 1_100:
+                index = ledger_index.LedgerIndex(database, 0)
+            if step % 200 == 0:
+                index.keys.screen(used)
+                assert not index.keys.new
+        statements: list[str] = []
+        database.set_trace_callback(statements.append)
+        index.keys.screen([f"new-{number}" for number in range(500)])
+        assert (len(index.keys.new), statements) == (500, [])
+
+
 def test_keys_move_through_the_tiers_until_they_expire(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ledger_index, "TIER_RATIO", 2)
+    monkeypatch.setattr(ledger_index, "TIER_BITS", 1)
     for number in range(4_000):
         shop.now_us += DAY_US // 200
         shop.sell(str(number), reference=str(number))
         shop.machine.flush()
         if number == 3_000:
             shop.crash()
-    assert shop.machine._tables.ledger.index.keys.parts == [-3, -2, -1, 0]
-    assert shop.count("key_index") < 2_500 < 3_800 < shop.count("reference_index")
+    assert shop.machine._tables.ledger.index.keys.tiers == 4
+    assert entries(shop, "key") < 2_500 < 3_800 < entries(shop, "reference")
     oldest = 4_000 - 7 * 200
     for number in range(oldest, 4_000):
         assert shop.sell(str(number), reference=str(number)).replayed
@@ -255,7 +286,7 @@ def test_snapshot_carries_the_keys_that_are_still_buffered(shop: Shop) -> None:
 
 def test_reference_of_many_operations_is_indexed_once(shop: Shop) -> None:
     shop.run(calls.execute([calls.ship({"A": 1}, reference="big")] * 50))
-    assert len(shop.machine._tables.ledger.index.references.unlogged) == 2
+    assert len(shop.machine._tables.ledger.index.references.unlogged) == 1
     assert len(seqs(shop.machine, reference="big")) == 50
 
 
@@ -266,7 +297,7 @@ def test_commands_with_many_references_do_not_overfill_the_buffer() -> None:
             calls.execute([calls.ship({"A": 1}, reference=f"{command}-{n}") for n in range(200)])
         )
         shop.machine.flush()
-    assert 4_000 - shop.count("reference_index") <= 2 * ledger_index.SHARDS
+    assert 4_000 - entries(shop, "reference") <= 2 * ledger_index.SHARDS
     assert shop.machine.problems() == []
 
 

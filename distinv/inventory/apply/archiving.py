@@ -18,7 +18,7 @@ from distinv.inventory.protocol.history import Effect, Kind, Record, decode_effe
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
-from distinv.inventory.state.horizon import NEVER, SWEEP_SLICES, Horizon
+from distinv.inventory.state.horizon import NEVER, Horizon
 from distinv.inventory.state.ledger_index import references_of
 from distinv.inventory.state.ledger_table import HistoryPosition
 from distinv.inventory.state.tables import Tables
@@ -26,13 +26,6 @@ from distinv.model import datetime_of
 
 _PAUSE_US = 40 * MILLISECOND
 """Log time between two steps, which leaves most of the processor to other commands."""
-_SWEEP_SEQS = 1 << 20
-"""The reference index is swept after each range of this many seqs, and at the horizon.
-
-This equals the size of a generation, but is part of the protocol, which the index is not.
-"""
-_INDEX_ROWS_PER_LINE = 16
-"""Number of index rows that cost about as much to remove as one ledger line."""
 _COUNT_LINES_PER_LINE = 16
 """Number of a stocktake's lines that cost about as much to merge as one ledger line to remove."""
 
@@ -83,13 +76,12 @@ def use_horizon(tables: Tables, horizon: Horizon) -> None:
     counts.last = max(counts.last, horizon.last_count)
 
 
-def remove_archived(tables: Tables, seq: int, time_us: int) -> None:
-    """Take the next step of the removal. `seq` is the seq of the last command."""
+def remove_archived(tables: Tables, time_us: int) -> None:
+    """Take the next step of the removal."""
     tables.begin()
     tables.write()
-    horizon = tables.ledger.horizon
-    horizon = _sweep(tables, horizon, seq) if horizon.unswept else _remove_rows(tables, horizon)
-    is_done = horizon.removed == (horizon.seq, 0) and not horizon.unswept
+    horizon = _remove_rows(tables, tables.ledger.horizon)
+    is_done = horizon.removed == (horizon.seq, 0)
     use_horizon(tables, replace(horizon, due_us=NEVER if is_done else time_us + _PAUSE_US))
 
 
@@ -98,14 +90,13 @@ def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
     if not horizon.has_opening:
         tables.database.execute(OPENING_TABLE)
     replay = StoredReplay(tables.database, horizon)
-    records, removed, needs_sweep = _replay_step(tables, horizon, replay)
+    records, removed = _replay_step(tables, horizon, replay)
     replay.write()
     references = [(text, record.seq) for record in records for text in references_of(record)]
     tables.ledger.remove(removed, references)
     return replace(
         horizon,
         removed=removed,
-        unswept=SWEEP_SLICES if needs_sweep else 0,
         last_reservation=replay.last_ids[ReservationRow],
         last_count=replay.last_ids[CountRow],
     )
@@ -113,20 +104,15 @@ def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
 
 def _replay_step(
     tables: Tables, horizon: Horizon, replay: StoredReplay
-) -> tuple[list[Record], HistoryPosition, bool]:
-    """Replay the records of one step, and delete what they finished.
-
-    Return the records, their end, and whether the index must be swept next.
-    """
+) -> tuple[list[Record], HistoryPosition]:
+    """Replay the records of one step and delete what they finished. Return them and their end."""
     records: list[Record] = []
     end, room = horizon.removed, horizon.step_lines
     for seq, number, time_us, actor, body in tables.ledger.rows_after(end):
         if (seq, number) > (horizon.seq, 0):
             break
-        if records and seq // _SWEEP_SEQS != end[0] // _SWEEP_SEQS:
-            return records, end, True
         if room <= 0:
-            return records, end, False
+            return records, end
         record = Record(seq, time_us, actor, decode_effects(seq, body))
         room -= sum([_lines_of(effect, replay) for effect in record.effects])
         # Inconsistencies are not reported here. They remain in the balances for `verify` to find.
@@ -135,7 +121,7 @@ def _replay_step(
                 _delete(tables, found)
         records.append(record)
         end = seq, number
-    return records, (horizon.seq, 0), True
+    return records, (horizon.seq, 0)
 
 
 def _lines_of(effect: Effect, replay: StoredReplay) -> int:
@@ -160,15 +146,3 @@ def _delete(tables: Tables, row: Row) -> None:
     for stored in tables.database.execute(f"SELECT * {rows}", (key,)).fetchall():
         tables.digest_sum = (tables.digest_sum - contribution(table, *stored)) % DIGEST_MODULUS
     tables.database.execute(f"DELETE {rows}", (key,))
-
-
-def _sweep(tables: Tables, horizon: Horizon, seq: int) -> Horizon:
-    """Delete some of the reference index's entries for the rows that were removed last."""
-    last = horizon.removed[0]
-    seqs = min(_SWEEP_SEQS, seq + 1 - last // _SWEEP_SEQS * _SWEEP_SEQS)
-    slices = max(1, SWEEP_SLICES * horizon.step_lines * _INDEX_ROWS_PER_LINE // seqs)
-    unswept = max(0, horizon.unswept - slices)
-    index = tables.ledger.index
-    assert index is not None, "only protocol 3 can archive"
-    index.references.delete_until(last, unswept, horizon.unswept, SWEEP_SLICES)
-    return replace(horizon, unswept=unswept)

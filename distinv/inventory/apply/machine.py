@@ -311,7 +311,7 @@ class StateMachine:
         if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
             execution.expire()
         if self._tables.ledger.horizon.due_us <= time_us:
-            remove_archived(self._tables, execution.seq, time_us)
+            remove_archived(self._tables, time_us)
 
     def _apply_commands(self, entry: Entry, applied: list[Applied], build_results: bool) -> None:
         try:

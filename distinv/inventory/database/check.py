@@ -29,9 +29,9 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution_of
-from distinv.inventory.state.horizon import NO_HORIZON, SWEEP_SLICES
+from distinv.inventory.state.horizon import NO_HORIZON
 from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_index import GENERATION_BITS, LedgerIndex
+from distinv.inventory.state.ledger_index import KeyIndex, LedgerIndex, ReferenceIndex
 from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.reading import item_row
 from distinv.inventory.state.session_rows import SessionRows
@@ -136,7 +136,6 @@ def _is_possible(state: StoreState) -> bool:
         state.indexed_after is not None
         and all(0 <= each <= COUNT_MAX for each in numbers)
         and horizon.removed <= (horizon.seq, 0) <= (state.seq, 0)
-        and 0 <= horizon.unswept <= SWEEP_SLICES
         and horizon.step_lines > 0
     )
 
@@ -177,11 +176,12 @@ _INVALID_ROWS = {
     "reversals": _is_not_count("seq", "by_seq"),
 }
 """For each table, an SQL condition that matches invalid rows."""
-_INVALID_INDEX_ROW = f"{_is_not('integer', 'part')} OR {_is_not_count('hash', 'seq')}"
+_INVALID_ENTRIES = f"{_is_not('blob', 'entries')} OR length(entries) %"
 _INVALID_ROWS_SINCE_5 = {
     "ledger_blocks": f"{_is_not('blob', 'body')} OR {_is_not_count('seq')}",
-    "key_index": f"{_INVALID_INDEX_ROW} OR part NOT BETWEEN -20 AND 0",
-    "reference_index": f"{_INVALID_INDEX_ROW} OR part <> seq >> {GENERATION_BITS}",
+    "key_index": f"{_INVALID_ENTRIES} {KeyIndex.ENTRY_BYTES} OR bucket NOT BETWEEN 0 AND {1 << 48}",
+    "reference_index": f"{_INVALID_ENTRIES} {ReferenceIndex.ENTRY_BYTES}"
+    f" OR {_is_not_count('shard', 'last')}",
     "index_steps": f"{_is_not('blob', 'keys', 'refs')} OR {_is_not_count('step', 'seq')}",
 }
 

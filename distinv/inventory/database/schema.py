@@ -93,14 +93,12 @@ CREATE TABLE thresholds (
 CREATE INDEX low_stock ON thresholds (sku) WHERE signals > 0;
 CREATE TABLE reversals (seq INTEGER PRIMARY KEY, by_seq INTEGER NOT NULL);
 """
-_INDEX_COLUMNS = """(
-    part INTEGER NOT NULL, hash INTEGER NOT NULL, seq INTEGER NOT NULL,
-    PRIMARY KEY (part, hash, seq)
-) WITHOUT ROWID"""
 _TABLES_SINCE_5 = (
     "CREATE TABLE ledger_blocks (seq INTEGER PRIMARY KEY, body BLOB NOT NULL)",
-    f"CREATE TABLE key_index {_INDEX_COLUMNS}",
-    f"CREATE TABLE reference_index {_INDEX_COLUMNS}",
+    "CREATE TABLE key_index (bucket INTEGER PRIMARY KEY, entries BLOB NOT NULL)",
+    """CREATE TABLE reference_index (
+    shard INTEGER NOT NULL, last INTEGER NOT NULL, entries BLOB NOT NULL, UNIQUE (shard, last)
+)""",
     """CREATE TABLE index_steps (
     step INTEGER PRIMARY KEY, seq INTEGER NOT NULL, keys BLOB NOT NULL, refs BLOB NOT NULL
 )""",

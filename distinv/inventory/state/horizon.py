@@ -20,8 +20,6 @@ from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountRow, CountState, ReservationRow, State
 
 NEVER = 1 << 62
-SWEEP_SLICES = 256
-"""Number of hash ranges in which the reference index is swept."""
 
 
 class Horizon(msgspec.Struct, frozen=True, array_like=True):
@@ -35,8 +33,6 @@ class Horizon(msgspec.Struct, frozen=True, array_like=True):
     """The `row_checksum` of that command. Like the ledger, it is not in the state digest."""
     removed: tuple[int, int] = (0, 0)
     """History position of the last row that has been removed."""
-    unswept: int = 0
-    """Number of slices of the reference index that may still refer to removed rows."""
     step_lines: int = 0
     due_us: int = NEVER
     """Log time of the next step of the removal."""

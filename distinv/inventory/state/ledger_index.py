@@ -1,13 +1,14 @@
 """Hash indexes that find ledger rows by idempotency key and by reference.
 
-Keys and references are often random, so inserting each into a B-tree would rewrite one page per
-command. An index therefore keeps new entries in memory, in 256 shards by hash. Each *step* moves
-the next shard into the table, where its entries are neighbors and share pages. A step also appends
-the entries added since the previous step to `index_steps`, from which the shards are rebuilt at
-startup. Entries newer than the last step are rebuilt from the ledger.
+An *entry* is the hash of a text followed by a seq. Entries are packed into byte strings in the
+order of their seqs, both in memory and in the tables, because one row per entry would cost several
+times as much.
 
-Each table is divided into *parts*, and only the newest part receives new entries. That part stays
-small, so the cost of a step does not grow with the ledger. A lookup searches every part.
+Keys and references are often random, so storing each entry at once would rewrite one page per
+command. An index therefore keeps new entries in memory, in 256 shards by hash. Each *step* moves
+the next shard into the table. A step also appends the entries added since the previous step to
+`index_steps`, from which the shards are rebuilt at startup. Entries newer than the last step are
+rebuilt from the ledger.
 
 The indexes are not replicated state. A lookup returns candidates, which the caller compares with
 the ledger, so neither hash collisions nor the timing of steps can affect an outcome.
@@ -15,14 +16,14 @@ the ledger, so neither hash collisions nor the timing of steps can affect an out
 
 from __future__ import annotations
 
+import mmap
 import sqlite3
-from bisect import bisect_left, bisect_right
-from collections.abc import Iterator
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
 from functools import cache
 from hashlib import blake2b
-from typing import ClassVar
-
-import msgspec
+from itertools import chain
+from typing import ClassVar, TypeAlias
 
 from distinv.config import Limits
 from distinv.errors import StorageError
@@ -31,232 +32,330 @@ from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 
 SHARDS = 256
-GENERATION_BITS = 20
-TIER_RATIO = 8
+"""The first byte of a hash selects its shard."""
+SEQ_BYTES = 8
+TIER_BITS = 3
+"""Each tier of the key index has `2**TIER_BITS` times as many buckets as the previous tier."""
+FIRST_TIER_BITS = 14
+_FILTER_BITS = 26
+"""The key filter has a bit for each value of this many bits of a hash, so it takes 8 MB."""
+_REFRESHED_BUCKETS = 8
+"""Number of buckets of the last tier for which a step rebuilds the filter."""
+_RUN_ENTRIES = 1_024
+"""A run of the reference index ends with the command that brings it to this size."""
 _SCREENED_AT_ONCE = 64
 """Maximum number of keys per SQL query. Each smaller power of two also has a cached statement."""
 
-_encode = msgspec.msgpack.Encoder().encode
-_decode_step = msgspec.msgpack.Decoder(list[int]).decode
+_Packed: TypeAlias = bytes | bytearray
 
 
-def _hash(text: str, size: int) -> int:
-    """Return a hash that SQLite stores in `size` bytes, which includes a sign bit."""
+def _hash(text: str, size: int) -> bytes:
     # Callers choose these texts. With a checksum such as CRC-32, they could make them all collide.
-    return int.from_bytes(blake2b(text.encode(), digest_size=size).digest()) >> 1
+    return blake2b(text.encode(), digest_size=size).digest()
 
 
 class HashIndex:
     """An index from texts to the seqs of the commands that use them."""
 
-    __slots__ = ("_database", "_hashes", "_seqs", "parts", "unlogged")
+    __slots__ = ("_buffer", "_database", "unlogged")
 
-    _TABLE: ClassVar[str]
-    _HASH_BYTES: ClassVar[int]
-    _SHARD_SHIFT: ClassVar[int]
-    """Number of bits in a hash after the eight that select its shard."""
+    HASH_BYTES: ClassVar[int]
+    ENTRY_BYTES: ClassVar[int]
+    _BUFFER_BITS: ClassVar[int]
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
-        self._hashes: list[list[int]] = [[] for _ in range(SHARDS)]
-        self._seqs: list[list[int]] = [[] for _ in range(SHARDS)]
-        """For each shard, the seqs that belong to `_hashes`, in ascending order."""
-        self.unlogged: list[int] = []
-        """Hash and seq of each entry added since the last step, in one flat list."""
-        self.parts: list[int] = []
-        """The parts that may have rows, oldest first."""
-        found, select = -LAST_SEQ, f"SELECT min(part) FROM {self._TABLE} WHERE part > ?"
-        while (found := database.execute(select, (found,)).fetchone()[0]) is not None:
-            self.parts.append(found)
-
-    def add(self, text: str, seq: int) -> None:
-        """Add an entry. Seqs must not decrease. Adding the same entry again has no effect."""
-        number = _hash(text, self._HASH_BYTES)
-        shard = number >> self._SHARD_SHIFT
-        hashes, seqs = self._hashes[shard], self._seqs[shard]
-        if seqs and seqs[-1] == seq and number in hashes[bisect_left(seqs, seq) :]:
-            return
-        hashes.append(number)
-        seqs.append(seq)
-        self.unlogged += number, seq
+        self._buffer: list[_Packed] = [b""] * (1 << self._BUFFER_BITS)
+        """The entries in memory, by the first `_BUFFER_BITS` bits of their hashes."""
+        self.unlogged: list[bytes] = []
+        """The entries that were added since the last step."""
 
     def newest_first(self, text: str, first: int = 0, last: int = LAST_SEQ) -> Iterator[int]:
         """Yield the candidate seqs from `last` down to `first`."""
-        number = _hash(text, self._HASH_BYTES)
-        # The entries in a shard are newer than the shard's rows in the table.
-        yield from self._in_memory(number, first, last, newest_first=True)
-        for part in reversed(self.parts):
-            yield from self._in_table(part, number, first, last, "DESC")
+        digest = _hash(text, self.HASH_BYTES)
+        # The entries in a shard are newer than the shard's entries in the table.
+        for packed in chain([self._buffered(digest)], self._stored(digest, first, last, "DESC")):
+            yield from self._search(packed, digest, first, last, newest_first=True)
 
     def oldest_first(self, text: str, first: int = 0, last: int = LAST_SEQ) -> Iterator[int]:
         """Yield the candidate seqs from `first` up to `last`."""
-        number = _hash(text, self._HASH_BYTES)
-        for part in self.parts:
-            yield from self._in_table(part, number, first, last, "ASC")
-        yield from self._in_memory(number, first, last, newest_first=False)
+        digest = _hash(text, self.HASH_BYTES)
+        for packed in chain(self._stored(digest, first, last, "ASC"), [self._buffered(digest)]):
+            yield from self._search(packed, digest, first, last, newest_first=False)
 
-    def _in_memory(
-        self, number: int, first: int, last: int, *, newest_first: bool
+    def _buffered(self, digest: bytes) -> _Packed:
+        return self._buffer[int.from_bytes(digest) >> 8 * self.HASH_BYTES - self._BUFFER_BITS]
+
+    def _stored(self, digest: bytes, first: int, last: int, order: str) -> Iterable[bytes]:
+        """Return the table's packed entries that may match, sorted by age in the SQL `order`."""
+        raise NotImplementedError
+
+    def _search(
+        self, packed: _Packed, digest: bytes, first: int, last: int, *, newest_first: bool
     ) -> Iterator[int]:
-        shard = number >> self._SHARD_SHIFT
-        hashes, seqs = self._hashes[shard], self._seqs[shard]
-        # A shard is large if many commands share one reference.
-        within = range(bisect_left(seqs, first), bisect_right(seqs, last))
-        return (seqs[at] for at in within[:: -1 if newest_first else 1] if hashes[at] == number)
+        if digest not in packed:
+            return
+        size = self.ENTRY_BYTES
+        start, end = self._end_of(packed, first - 1), self._end_of(packed, last)
+        while (at := (packed.rfind if newest_first else packed.find)(digest, start, end)) >= 0:
+            if at % size == 0:
+                yield self._seq_at(packed, at)
+            start, end = (start, at + len(digest) - 1) if newest_first else (at + 1, end)
 
-    def _in_table(self, part: int, number: int, first: int, last: int, order: str) -> Iterator[int]:
-        rows = self._database.execute(
-            f"SELECT seq FROM {self._TABLE} WHERE part = ? AND hash = ? AND seq BETWEEN ? AND ?"
-            f" ORDER BY seq {order}",
-            (part, number, first, last),
+    def _seq_at(self, packed: _Packed, at: int) -> int:
+        return int.from_bytes(packed[at + self.HASH_BYTES : at + self.ENTRY_BYTES])
+
+    def _end_of(self, packed: _Packed, seq: int) -> int:
+        """Return the offset that follows the entries up to `seq`."""
+        offsets = range(0, len(packed), self.ENTRY_BYTES)
+        return self.ENTRY_BYTES * bisect_right(
+            offsets, seq, key=lambda at: self._seq_at(packed, at)
         )
-        return (seq for (seq,) in rows)
 
-    def _write_shard(self, shard: int, parts: list[int]) -> None:
-        """Move one shard into the table. `parts` gives the part of each entry."""
-        rows = sorted(zip(parts, self._hashes[shard], self._seqs[shard], strict=True))
-        insert_rows(self._database, f"INSERT OR IGNORE INTO {self._TABLE}", rows)
-        self._clear(shard)
-        self.unlogged = []
+    def _unpack(self, packed: bytes) -> list[bytes]:
+        size = self.ENTRY_BYTES
+        return [packed[at : at + size] for at in range(0, len(packed), size)]
+
+    def _take_shard(self, shard: int) -> list[_Packed]:
+        """Remove a shard from the buffer, and return its part of the buffer."""
+        width = len(self._buffer) // SHARDS
+        part = slice(shard * width, (shard + 1) * width)
+        taken, self._buffer[part], self.unlogged = self._buffer[part], [b""] * width, []
+        return taken
+
+    def _put(self, entry: bytes) -> None:
+        """Add an entry to the buffer."""
+        raise NotImplementedError
 
     def replay_step(self, shard: int, step: bytes) -> None:
         """Replay a stored step in memory: add its entries to the shards, then empty `shard`."""
-        try:
-            entries = _decode_step(step)
-            for number, seq in zip(entries[::2], entries[1::2], strict=True):
-                self._hashes[number >> self._SHARD_SHIFT].append(number)
-                self._seqs[number >> self._SHARD_SHIFT].append(seq)
-        except (msgspec.MsgspecError, IndexError, TypeError, ValueError) as error:
-            message = f"the store is damaged: a step of {self._TABLE} is invalid ({error})"
-            raise StorageError(message) from error
-        self._clear(shard)
-
-    def _clear(self, shard: int) -> None:
-        self._hashes[shard], self._seqs[shard] = [], []
+        if not isinstance(step, bytes) or len(step) % self.ENTRY_BYTES:
+            raise StorageError("the store is damaged: a row of index_steps is invalid")
+        for entry in self._unpack(step):
+            self._put(entry)
+        self._take_shard(shard)
 
 
 class ReferenceIndex(HashIndex):
-    """The index of references. Each part is a *generation* of about a million seqs.
+    """The index of references. Each step appends its shard to the table as a *run*.
 
-    Only queries look up references, so the many parts do not slow down commands.
+    Runs are never merged, so the cost of a step is constant. A lookup searches each run of one
+    shard. Only queries look up references, so the many runs do not slow down commands.
     """
 
     __slots__ = ()
 
-    _TABLE = "reference_index"
-    _HASH_BYTES, _SHARD_SHIFT = 4, 23
+    _BUFFER_BITS = 8
+    HASH_BYTES = 4
+    ENTRY_BYTES = HASH_BYTES + SEQ_BYTES
+
+    def add(self, text: str, seq: int) -> None:
+        """Add an entry. Seqs must not decrease. Adding the same entry again has no effect."""
+        entry = _hash(text, self.HASH_BYTES) + seq.to_bytes(SEQ_BYTES)
+        shard = self._buffer[entry[0]]
+        if shard.endswith(entry[self.HASH_BYTES :]) and any(
+            self._search(shard, entry[: self.HASH_BYTES], seq, seq, newest_first=True)
+        ):
+            return
+        self._put(entry)
+        self.unlogged.append(entry)
+
+    def _put(self, entry: bytes) -> None:
+        # A shard is large if many commands share one reference, so it must grow in place.
+        shard = self._buffer[entry[0]] or bytearray()
+        shard += entry
+        self._buffer[entry[0]] = shard
+
+    def _stored(self, digest: bytes, first: int, last: int, order: str) -> Iterable[bytes]:
+        (end,) = self._database.execute(
+            "SELECT min(last) FROM reference_index WHERE shard = ? AND last >= ?", (digest[0], last)
+        ).fetchone()
+        rows = self._database.execute(
+            "SELECT entries FROM reference_index WHERE shard = ? AND last BETWEEN ? AND ?"
+            f" ORDER BY last {order}",
+            (digest[0], first, end or last),
+        )
+        return (packed for (packed,) in rows)
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the table."""
-        parts = [seq >> GENERATION_BITS for seq in self._seqs[shard]]
-        self.parts = sorted({*self.parts, *parts})
-        self._write_shard(shard, parts)
+        packed, start = self._take_shard(shard)[0], 0
+        while start < len(packed):
+            full = min(start + _RUN_ENTRIES * self.ENTRY_BYTES, len(packed))
+            last = self._seq_at(packed, full - self.ENTRY_BYTES)
+            end = max(full, self._end_of(packed, last))
+            self._database.execute(
+                "REPLACE INTO reference_index VALUES (?, ?, ?)", (shard, last, packed[start:end])
+            )
+            start = end
 
-    def delete_until(self, last: int, start: int, stop: int, slices: int) -> None:
-        """Delete the table's entries up to the seq `last` from a part of that seq's generation.
-
-        The hashes are divided into `slices` equal ranges. The part is from `start` to `stop`.
-        """
-        part, rows = last >> GENERATION_BITS, "FROM reference_index WHERE part = ?"
-        low, high = [each * (SHARDS << self._SHARD_SHIFT) // slices for each in (start, stop)]
+    def delete_until(self, last: int) -> None:
+        """Delete the runs that end at or before the seq `last`."""
         self._database.execute(
-            f"DELETE {rows} AND hash >= ? AND hash < ? AND seq <= ?", (part, low, high, last)
+            f"DELETE FROM reference_index WHERE shard IN {tuple(range(SHARDS))} AND last <= ?",
+            (last,),
         )
-        if not self._database.execute(f"SELECT 1 {rows} LIMIT 1", (part,)).fetchone():
-            self.parts = [each for each in self.parts if each != part]
 
 
 class KeyIndex(HashIndex):
     """The index of idempotency keys, which is a log-structured merge tree (O'Neil et al., 1996).
 
-    Every command with a key searches all parts, so their number must stay small. The parts are
-    *tiers*, numbered 0, -1, -2 and so on, and each tier is `TIER_RATIO` times as large as the one
-    before it. Each step merges one narrow range of hashes from each tier into the next tier, and
-    deletes the expired keys in that range.
+    The table is divided into *tiers* of growing size, and each tier into *buckets* by the first
+    bits of the hash. A lookup reads one bucket per tier. Each step merges a narrow range of buckets
+    from each tier into the next tier, and deletes the expired keys in that range.
+
+    A Bloom filter with one hash function recognizes most new keys without a lookup, until there are
+    tens of millions of keys. Invariant: the filter's bit is set for every entry. The filter is not
+    stored, so all its bits are set at startup. Each step rebuilds a small part of it, which also
+    clears the bits of expired keys.
     """
 
-    __slots__ = ("_buffered", "new")
+    __slots__ = ("_filter", "new", "tiers")
 
-    _TABLE = "key_index"
-    _HASH_BYTES, _SHARD_SHIFT = 6, 39
+    _BUFFER_BITS = FIRST_TIER_BITS
+    HASH_BYTES = 6
+    ENTRY_BYTES = HASH_BYTES + SEQ_BYTES
 
     def __init__(self, database: sqlite3.Connection) -> None:
         super().__init__(database)
-        self.parts = list(range(min(self.parts, default=0), 1))
-        self._buffered: set[int] = set()
-        """The hashes in all shards."""
-        self.new: dict[str, int] = {}
+        (last,) = database.execute("SELECT coalesce(max(bucket), 0) FROM key_index").fetchone()
+        self.tiers = 1 + max(0, last.bit_length() - 1 - FIRST_TIER_BITS) // TIER_BITS
+        """Number of tiers that may have entries."""
+        # Unlike a bytearray, an anonymous mapping takes no memory until it is written.
+        self._filter = mmap.mmap(-1, 1 << _FILTER_BITS - 3, access=mmap.ACCESS_COPY)
+        if last:
+            self._filter[:] = b"\xff" * len(self._filter)
+        self.new: dict[str, bytes] = {}
         """Keys that `screen` found to be new and that were not added since, with their hashes."""
 
     def screen(self, keys: list[str]) -> None:
         """Replace `new` with the given keys that are certainly not in the index."""
-        buffered, size = self._buffered, self._HASH_BYTES
-        numbers = [_hash(key, size) for key in keys]
-        stored: set[int] = set()
-        for start in range(0, len(numbers), _SCREENED_AT_ONCE):
-            some = numbers[start : start + _SCREENED_AT_ONCE]
+        bits, size = self._filter, self.HASH_BYTES
+        self.new = new = {key: _hash(key, size) for key in keys}
+        doubtful = [
+            digest
+            for digest in new.values()
+            if bits[(bit := int.from_bytes(digest) >> _FILTER_SHIFT) >> 3] >> (bit & 7) & 1
+        ]
+        found = {digest for digest in doubtful if digest in self._buffered(digest)}
+        for start in range(0, len(doubtful), _SCREENED_AT_ONCE):
+            some = doubtful[start : start + _SCREENED_AT_ONCE]
             slots = 1 << (len(some) - 1).bit_length()
-            rows = self._database.execute(
-                _select_hashes(len(self.parts), slots), some + some[: slots - len(some)]
-            )
-            stored.update(*rows)
-        self.new = {
-            key: number
-            for key, number in zip(keys, numbers, strict=True)
-            if number not in buffered and number not in stored
-        }
+            some += some[: slots - len(some)]
+            pairs = chain.from_iterable(zip(map(int.from_bytes, some), some, strict=True))
+            found.update(*self._database.execute(_select_stored(self.tiers, slots), list(pairs)))
+        if found:
+            self.new = {key: digest for key, digest in new.items() if digest not in found}
 
     def add(self, text: str, seq: int) -> None:
         """Add the key of a command. Seqs must increase."""
-        number = self.new.pop(text, None) or _hash(text, self._HASH_BYTES)
-        shard = number >> self._SHARD_SHIFT
-        self._hashes[shard].append(number)
-        self._seqs[shard].append(seq)
-        self._buffered.add(number)
-        self.unlogged += number, seq
+        entry = (self.new.pop(text, None) or _hash(text, self.HASH_BYTES)) + seq.to_bytes(SEQ_BYTES)
+        self._put(entry)
+        self.unlogged.append(entry)
 
-    def replay_step(self, shard: int, step: bytes) -> None:
-        super().replay_step(shard, step)
-        self._buffered.update(
-            [each for each in _decode_step(step)[::2] if each >> self._SHARD_SHIFT != shard]
+    def _put(self, entry: bytes) -> None:
+        bit = int.from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
+        self._filter[bit >> 3] |= 1 << (bit & 7)
+        self._buffer[bit >> _FILTER_BITS - FIRST_TIER_BITS] += entry
+
+    def refresh_filter(self, step: int) -> None:
+        """Rebuild the part of the filter that is due at this step."""
+        bits, ranges = self._filter, _layout(self.tiers - 1)[0] // _REFRESHED_BUCKETS
+        if not (width := len(bits) // ranges):
+            return  # With so many keys, all bits would be set anyway.
+        start = step % ranges * width
+        hashes = (start << 3 + _FILTER_SHIFT), (start + width << 3 + _FILTER_SHIFT) - 1
+        low, high = [each >> _layout(0)[1] for each in hashes]
+        packed = self._buffer[low : high + 1]
+        for first, shift in map(_layout, range(self.tiers)):
+            buckets = [first + (each >> shift) for each in hashes]
+            packed += [
+                row[0] for row in self._database.execute(f"SELECT entries {_RANGE}", buckets)
+            ]
+        bits[start : start + width] = bytes(width)
+        for entry in self._unpack(b"".join(packed)):
+            bit = int.from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
+            bits[bit >> 3] |= 1 << (bit & 7)
+
+    def _stored(self, digest: bytes, first: int, last: int, order: str) -> Iterable[bytes]:
+        # Later tiers have older entries, and higher bucket numbers.
+        number = int.from_bytes(digest)
+        buckets = [first + (number >> shift) for first, shift in map(_layout, range(self.tiers))]
+        rows = self._database.execute(
+            f"SELECT entries FROM key_index WHERE bucket IN ({'?,' * (len(buckets) - 1)}?)"
+            f" ORDER BY -bucket {order}",
+            buckets,
         )
-
-    def _clear(self, shard: int) -> None:
-        self._buffered.difference_update(self._hashes[shard])
-        super()._clear(shard)
+        return [packed for (packed,) in rows]
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the first tier."""
-        self._write_shard(shard, [0] * len(self._seqs[shard]))
+        buckets = _buckets(0, shard, SHARDS)
+        if any(new := self._take_shard(shard)):
+            self._append(buckets, enumerate(new, buckets[0]), 0)
 
     def merge(self, step: int, expired_to: int) -> None:
         """Do one step's share of merging. The keys with seqs up to `expired_to` have expired."""
-        execute, where = self._database.execute, "WHERE part = ? AND hash BETWEEN ? AND ?"
-        tier, ranges = 0, SHARDS * TIER_RATIO
+        tier, ranges = 0, SHARDS << TIER_BITS
         # A tier fills up during its first `ranges` steps. Each further step merges one range.
         while step >= ranges:
-            width = (SHARDS << self._SHARD_SHIFT) // ranges
-            low = step % ranges * width
-            hashes = low, low + width - 1
-            if expired_to:
-                execute(
-                    f"DELETE FROM key_index {where} AND seq <= ?", (tier - 1, *hashes, expired_to)
-                )
-            execute(
-                "INSERT OR IGNORE INTO key_index SELECT part - 1, hash, seq"
-                f" FROM key_index {where} AND seq > ?",
-                (tier, *hashes, expired_to),
-            )
-            execute(f"DELETE FROM key_index {where}", (tier, *hashes))
-            tier, ranges = tier - 1, ranges * TIER_RATIO
-        if tier < self.parts[0]:
-            self.parts = list(range(tier, 1))
+            older = self._take(_buckets(tier, step % ranges, ranges), expired_to)
+            tier += 1
+            first, shift = _layout(tier)
+            shift += 8 * SEQ_BYTES
+            entries = self._unpack(b"".join(older.values()))
+            rows = [(first + (int.from_bytes(entry) >> shift), entry) for entry in entries]
+            self._append(_buckets(tier, step % ranges, ranges), rows, expired_to)
+            ranges <<= TIER_BITS
+        self.tiers = max(self.tiers, tier + 1)
+
+    def _take(self, buckets: tuple[int, int], expired_to: int) -> dict[int, bytes]:
+        """Delete a range of buckets, and return the entries of each that have not expired."""
+        taken = dict(self._database.execute(f"SELECT bucket, entries {_RANGE}", buckets))
+        self._database.execute(f"DELETE {_RANGE}", buckets)
+        for bucket, packed in taken.items() if expired_to else ():
+            if self._seq_at(packed, 0) <= expired_to:
+                taken[bucket] = packed[self._end_of(packed, expired_to) :]
+        return taken
+
+    def _append(
+        self, buckets: tuple[int, int], new: Iterable[tuple[int, _Packed]], expired_to: int
+    ) -> None:
+        """Add entries to a range of buckets, and delete the expired entries in that range."""
+        merged = self._take(buckets, expired_to)
+        for bucket, packed in new:
+            merged[bucket] = merged.get(bucket, b"") + packed
+        rows = sorted([row for row in merged.items() if row[1]])
+        insert_rows(self._database, "REPLACE INTO key_index", rows)
+
+
+_FILTER_SHIFT = 8 * KeyIndex.HASH_BYTES - _FILTER_BITS
+_RANGE = "FROM key_index WHERE bucket BETWEEN ? AND ?"
+
+
+def _layout(tier: int) -> tuple[int, int]:
+    """Return a tier's first bucket, and the shift that turns a hash into an offset from it.
+
+    The first bucket is also the number of buckets, so the tiers do not overlap.
+    """
+    bits = FIRST_TIER_BITS + tier * TIER_BITS
+    return 1 << bits, 8 * KeyIndex.HASH_BYTES - bits
+
+
+def _buckets(tier: int, number: int, ranges: int) -> tuple[int, int]:
+    """Divide a tier into equal ranges, and return the first and last bucket of one of them."""
+    first, _ = _layout(tier)
+    width = first // ranges
+    return first + number * width, first + (number + 1) * width - 1
 
 
 @cache
-def _select_hashes(tiers: int, slots: int) -> str:
-    parts = ", ".join([str(-tier) for tier in range(tiers)])
-    return f"SELECT hash FROM key_index WHERE part IN ({parts}) AND hash IN ({'?,' * (slots - 1)}?)"
+def _select_stored(tiers: int, slots: int) -> str:
+    """Return SQL that selects the hashes that may be stored. It takes each as int and as bytes."""
+    pairs = ", ".join(["(?, ?)"] * slots)
+    bucket = "SELECT entries FROM key_index WHERE bucket = {} + (column1 >> {})"
+    probes = [f"instr(({bucket.format(*_layout(tier))}), column2)" for tier in range(tiers)]
+    return f"SELECT column2 FROM (VALUES {pairs}) WHERE {' OR '.join(probes)}"
 
 
 class LedgerIndex:
@@ -292,7 +391,7 @@ class LedgerIndex:
         """
         self._rows += count
         # A command can have many references, and the buffer must stay bounded then too.
-        added = max(self._rows, len(self.references.unlogged) // 2)
+        added = max(self._rows, len(self.references.unlogged))
         steps = min(added // max(1, step_rows), SHARDS)
         if not steps:
             return
@@ -300,7 +399,7 @@ class LedgerIndex:
         for step in range(self._step + 1, self._step + 1 + steps):
             self._database.execute(
                 "INSERT INTO index_steps VALUES (?, ?, ?, ?)",
-                (step, last_seq, _encode(self.keys.unlogged), _encode(self.references.unlogged)),
+                (step, last_seq, b"".join(self.keys.unlogged), b"".join(self.references.unlogged)),
             )
             self.keys.write_shard(step % SHARDS)
             self.references.write_shard(step % SHARDS)
@@ -308,6 +407,7 @@ class LedgerIndex:
                 ledger = LedgerReader(self._database)
                 self._expired_to = ledger.first_seq_at(expired_us + 1, last_seq) - 1
             self.keys.merge(step, self._expired_to)
+            self.keys.refresh_filter(step)
         self._step += steps
         # Every shard has been written since these steps, so their entries are in the tables.
         self._database.execute("DELETE FROM index_steps WHERE step <= ?", (self._step - SHARDS,))

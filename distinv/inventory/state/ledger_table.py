@@ -237,6 +237,8 @@ class LedgerTable:
         self._database.executemany(
             "DELETE FROM ledger_references WHERE reference = ? AND seq = ?", references
         )
+        assert self.index is not None, "only protocol 3 can archive"
+        self.index.references.delete_until(end[0])
 
     def write(self) -> None:
         """Write the new rows in the open transaction."""
