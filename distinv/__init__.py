@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from distinv.errors import Overloaded as Overloaded
     from distinv.errors import PermissionDenied as PermissionDenied
     from distinv.errors import PluginError as PluginError
+    from distinv.errors import QuantityExceeded as QuantityExceeded
     from distinv.errors import Rejected as Rejected
     from distinv.errors import ReservationClosed as ReservationClosed
     from distinv.errors import ReservationExpired as ReservationExpired

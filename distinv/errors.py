@@ -144,11 +144,11 @@ class InsufficientStock(Rejected):
 
 
 class StaleVersion(Rejected):
-    """A precondition failed, because the item or level has changed in the meantime.
+    """A precondition failed, because the item, level or reservation has changed in the meantime.
 
     Attributes:
-        current: The current `Level` for `set_on_hand`, or the item's current version for other
-            commands.
+        current: The current `Level` for `set_on_hand`, or the current version of the item or
+            reservation for other commands.
     """
 
     code = "stale_version"
@@ -189,6 +189,22 @@ class CountBelowCommitted(Rejected):
     """
 
     code = "count_below_committed"
+
+    def __init__(
+        self, message: str = "", *, shortages: tuple[Shortage, ...] = (), seq: int | None = None
+    ) -> None:
+        super().__init__(message, seq=seq)
+        self.shortages = shortages
+
+
+class QuantityExceeded(Rejected):
+    """The command would ship, release or return more units than its reservation or sale has left.
+
+    Attributes:
+        shortages: One `Shortage` for every such line. `available` is the quantity that is left.
+    """
+
+    code = "quantity_exceeded"
 
     def __init__(
         self, message: str = "", *, shortages: tuple[Shortage, ...] = (), seq: int | None = None

@@ -64,6 +64,7 @@ class Item:
     """Whether the item can no longer be received."""
     version: int = 0
     """Seq of the last change to the item."""
+    barcodes: tuple[str, ...] = field(default=(), kw_only=True)
     as_of: int = field(default=0, eq=False, kw_only=True)
     """Seq at which this value was read."""
     replayed: bool = field(default=False, eq=False, kw_only=True)
@@ -133,14 +134,14 @@ class Location:
 
 
 def _available(level: Level) -> int:
-    return level.on_hand - level.reserved - level.committed
+    return max(0, level.on_hand - level.reserved - level.committed - level.waiting)
 
 
 @frozen
 class Level:
     """The stock of one SKU at one location.
 
-    `available` is `on_hand - reserved - committed`.
+    `available` is `on_hand - reserved - committed - waiting`, but at least 0.
     """
 
     sku: str
@@ -153,8 +154,10 @@ class Level:
     """Units in committed reservations."""
     version: int = 0
     """Seq of the last command that referred to this level, or 0 if there was none."""
+    waiting: int = field(default=0, kw_only=True)
+    """Units in backorders. They need not be on hand yet."""
     available: int = field(init=False, default=Factory(_available, takes_self=True))
-    """Units that are neither reserved nor committed."""
+    """Units that a new order can get."""
     as_of: int = field(default=0, eq=False, kw_only=True)
     """Seq at which this value was read."""
 
@@ -176,7 +179,8 @@ Lines: TypeAlias = Mapping[str, int] | Line | Sequence[Line]
 class Shortage:
     """A requested quantity that exceeds the available stock.
 
-    `requested` is the sum of the command's lines for this SKU and location.
+    `requested` is the sum of the command's lines for this SKU and location. If an order may be
+    split over several locations, `location` lists them with commas, and `available` is their sum.
     """
 
     sku: str
@@ -185,10 +189,13 @@ class Shortage:
     available: int
 
 
-ReservationState: TypeAlias = Literal["held", "committed", "fulfilled", "released", "expired"]
+ReservationState: TypeAlias = Literal[
+    "held", "committed", "fulfilled", "released", "expired", "waiting"
+]
 """State of a reservation. It starts as `held`, with a deadline. Committing it removes the deadline.
 From either state it can be `fulfilled` or `released`. It becomes `expired` if it is still held at
-its deadline.
+its deadline. A backorder starts as `waiting`, has no deadline, and can be committed once its goods
+are there.
 """
 
 
@@ -200,7 +207,10 @@ class Reservation:
     """Id of the reservation. Ids start at 1 and increase in order of creation."""
     state: ReservationState
     lines: tuple[Line, ...]
-    """Reserved quantities, summed into one line per SKU and location."""
+    """Open quantities, summed into one line per SKU and location.
+
+    A reservation that ends as a whole, without an earlier partial shipment, keeps its lines.
+    """
     expires_at: datetime | None
     """Log time at which a held reservation expires. None in every other state."""
     created_at: datetime
@@ -211,6 +221,8 @@ class Reservation:
     """Seq of the last change. If the reservation has expired, this is the seq of the last command
     before the expiry.
     """
+    fulfilled: tuple[Line, ...] = field(default=(), kw_only=True)
+    """Quantities that have been shipped."""
     as_of: int = field(default=0, eq=False, kw_only=True)
     """Seq at which this value was read."""
     replayed: bool = field(default=False, eq=False, kw_only=True)
@@ -230,6 +242,8 @@ class CountLine:
     sku: str
     counted: int
     expected: int
+    superseded: bool = field(default=False, kw_only=True)
+    """Whether a later count or `set_on_hand` has replaced this line, so that it has no effect."""
     variance: int = field(init=False, default=Factory(_variance, takes_self=True))
     """`counted - expected`, which is added to `on_hand` when the stocktake is applied."""
 
@@ -306,6 +320,13 @@ class Receipt(_LazyLevels):
     """Whether the idempotency key was already used. If so, this is the original receipt."""
     reservations: tuple[Reservation, ...] = ()
     """Reservations that the command created or changed, as they were right after it."""
+    already_counted: tuple[Line, ...] = field(default=(), kw_only=True)
+    """Movements that did not change `on_hand`, because a physical count already contained them.
+
+    Each quantity is the change that the movement would have made, so it is negative for a sale.
+    """
+    superseded: tuple[CountLine, ...] = field(default=(), kw_only=True)
+    """Lines that `apply_count` skipped, because a later count or `set_on_hand` replaced them."""
 
 
 def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Receipt:
@@ -328,7 +349,7 @@ class LedgerEntry:
     on_hand_after: int
     kind: str
     """Type of operation: receive, ship, adjust, set_on_hand, transfer, fulfill, apply_count or
-    reverse.
+    reverse. The correction of a late movement has the kind already_counted.
     """
     reason: str
     reference: str | None = None
@@ -343,7 +364,7 @@ Subject: TypeAlias = Item | Location | Reservation | Count | LowStock
 
 
 def _still_available(line: ChangeLine) -> int:
-    return line.on_hand - line.reserved - line.committed
+    return max(0, line.on_hand - line.reserved - line.committed - line.waiting)
 
 
 @frozen
@@ -357,6 +378,7 @@ class ChangeLine:
     on_hand: int
     reserved: int = 0
     committed: int = 0
+    waiting: int = field(default=0, kw_only=True)
     available: int = field(init=False, default=Factory(_still_available, takes_self=True))
 
 
@@ -372,7 +394,7 @@ class Change:
     kind: str
     """Type of change. This is a command's name (such as `ship` or `put_item`), `execute` for a
     command with operations of several types, `expire`, or one of the signals `low_stock`,
-    `out_of_stock` and `back_in_stock`.
+    `out_of_stock`, `back_in_stock` and `backorder_ready`.
     """
     reason: str = ""
     reference: str | None = None

@@ -13,7 +13,7 @@ from typing import Any
 from distinv.config import SECOND
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
-from distinv.inventory.protocol.commands import LineRow, Metadata
+from distinv.inventory.protocol.commands import LineRow, Metadata, NeverLate, Sourcing
 from distinv.inventory.protocol.rules import LIMITS, check_text
 from distinv.model import EPOCH, AttributeValue, Count, Cursor, Line, Lines, Reservation
 
@@ -60,7 +60,7 @@ def rows_of(lines: Lines) -> tuple[LineRow, ...]:
     return tuple(rows)
 
 
-_OPTIONS = frozenset({"reason", "reference", "note", "occurred_at", "idempotency_key"})
+_OPTIONS = frozenset({"reason", "reference", "note", "occurred_at", "late", "idempotency_key"})
 """Names of the keyword options that every command accepts (see `calls.CommandOptions`)."""
 
 
@@ -81,13 +81,19 @@ def metadata_of(options: Mapping[str, Any]) -> Metadata:
     check_keywords(options, _OPTIONS, "a command")
     reason, reference, note = options.get("reason"), options.get("reference"), options.get("note")
     at = options.get("occurred_at")
+    if at is not None:
+        at = time_us_of(at)
+    if "late" in options and (late := options["late"]) not in (None, "auto"):
+        if late != "apply":
+            raise InvalidRequest(f"late must be 'auto' or 'apply', not {late!r:.60}.")
+        at = NeverLate(at)
     if reason is None and reference is None and note is None and at is None:
         return commands.NO_METADATA
     return Metadata(
         "" if reason is None else _text_option("A reason", reason),
         "" if reference is None else _text_option("A reference", reference),
         "" if note is None else _text_option("A note", note),
-        None if at is None else time_us_of(at),
+        at,
     )
 
 
@@ -99,12 +105,35 @@ def _text_option(what: str, value: Any) -> Any:
 
 
 def with_defaults(about: Metadata, common: Metadata) -> Metadata:
+    at = common.occurred_at_us if about.occurred_at_us is None else about.occurred_at_us
+    is_forced = NeverLate in (type(about.occurred), type(common.occurred))
     return Metadata(
         about.reason or common.reason,
         about.reference or common.reference,
         about.note or common.note,
-        common.occurred_at_us if about.occurred_at_us is None else about.occurred_at_us,
+        NeverLate(at) if is_forced else at,
     )
+
+
+def flag(name: str, value: object) -> bool:
+    """Return `value` if it is a bool, or raise InvalidRequest."""
+    if not isinstance(value, bool):
+        raise InvalidRequest(f"{name} must be a bool.")
+    return value
+
+
+def names_of(what: str, names: Iterable[str]) -> tuple[str, ...]:
+    """Return a list of names as a tuple. A bare string raises InvalidRequest."""
+    if isinstance(names, str):
+        raise InvalidRequest(f"{what} must be a list, not a string. Use [{names!r:.60}].")
+    if not isinstance(names, Iterable):
+        raise InvalidRequest(f"{what} must be a list, not {names!r:.60}.")
+    return tuple(map(text, names))
+
+
+def sourcing_of(locations: Iterable[str] | None, split: bool, keep: int) -> Sourcing:
+    names = None if locations is None else names_of("locations", locations)
+    return Sourcing(names, flag("split", split), exact_int(keep))
 
 
 def time_us_of(at: datetime) -> int:

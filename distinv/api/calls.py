@@ -22,9 +22,12 @@ from distinv.api.arguments import (
     attributes_of,
     duration_us,
     exact_int,
+    flag,
     id_of,
     metadata_of,
+    names_of,
     rows_of,
+    sourcing_of,
     text,
     with_defaults,
 )
@@ -63,7 +66,9 @@ if TYPE_CHECKING:  # `backend` imports this module.
 __all__ = [
     "Call",
     "adjust",
+    "amend",
     "apply_count",
+    "backorder",
     "commit",
     "delete_item",
     "delete_location",
@@ -78,6 +83,7 @@ __all__ = [
     "receive",
     "record_count",
     "release",
+    "remove_from_count",
     "reserve",
     "reverse",
     "set_on_hand",
@@ -113,8 +119,10 @@ class CommandOptions(TypedDict, total=False):
         reference: Id of the related document, such as an order or an invoice. At most 255
             characters.
         note: Free text of at most 2,000 characters.
-        occurred_at: Timezone-aware time at which the event happened. It is stored, but does not
-            affect the order of commands.
+        occurred_at: Timezone-aware time at which the event happened. It does not affect the order
+            of commands. A movement that is at least five minutes old and happened before its
+            level's last physical count leaves `on_hand` unchanged, because the count contains it.
+        late: Pass "apply" to change `on_hand` even if a count already contains the movement.
         idempotency_key: Key of at most 128 characters that makes retries safe. Commands with the
             same key take effect only once, whichever client sends them. Keys are kept for 7 days by
             default.
@@ -126,6 +134,7 @@ class CommandOptions(TypedDict, total=False):
     reference: str | None
     note: str | None
     occurred_at: datetime | None
+    late: Literal["auto", "apply"] | None
     idempotency_key: str | None
     timeout: float | None
 
@@ -179,6 +188,7 @@ def put_item(
     unit: str | None = None,
     scale: int | None = None,
     attributes: Mapping[str, AttributeValue] | None = None,
+    barcodes: Sequence[str] | None = None,
     discontinued: bool | None = None,
     if_version: int | None = None,
     **options: Unpack[CommandOptions],
@@ -194,6 +204,7 @@ def put_item(
         scale: Number of decimal places in a quantity. With `unit="kg"` and `scale=3`, a quantity of
             1250 means 1.250 kg. Changing the scale converts the reorder point, rounding down.
         attributes: Custom attributes, which replace all existing ones.
+        barcodes: Up to 100 barcodes for `find_items`, which replace all existing ones.
         discontinued: Whether the item can no longer be received.
         if_version: Apply the command only if the item has this version. Pass 0 to require that the
             item does not exist yet.
@@ -219,7 +230,11 @@ def put_item(
     )
     if discontinued is not None and not isinstance(discontinued, bool):
         raise InvalidRequest("discontinued must be a bool.")
-    return _call(operation, options, last_item)
+    if barcodes is None:
+        return _call(operation, options, last_item)
+    *fields, about = msgspec.structs.astuple(operation)
+    fields += names_of("barcodes", barcodes), about
+    return _call(commands.PutItemWithBarcodes(*fields), options, last_item)
 
 
 def delete_item(
@@ -332,13 +347,25 @@ def receive(
     return _call(operation, options, receipt_of)
 
 
-def ship(lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]) -> Call[Receipt]:
+def ship(
+    lines: Lines,
+    *,
+    location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
     """Remove outgoing units from the stock, for all lines or none.
 
     Args:
         lines: Quantities to remove, as a mapping from SKU to quantity, a `Line`, or a sequence of
             lines.
         location: Location for lines that do not specify one.
+        locations: Locations to choose from instead of `location`, in order of preference. The first
+            one that has the whole order is used. Those that are not sellable are skipped.
+        split: If no location has the whole order, take each line from `locations` in order.
+        keep: Number of available units to leave at each level, as a safety stock.
         **options: See `CommandOptions`.
 
     Returns:
@@ -350,12 +377,21 @@ def ship(lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions
         UnknownLocation: A location does not exist.
         InvalidLocation: A location is not sellable.
     """
-    operation = commands.Ship(rows_of(lines), text(location), metadata_of(options))
+    rows, location, about = rows_of(lines), text(location), metadata_of(options)
+    if locations is None and type(keep) is int and not keep:
+        return _call(commands.Ship(rows, location, about), options, receipt_of)
+    operation = commands.ShipFrom(rows, location, sourcing_of(locations, split, keep), about)
     return _call(operation, options, receipt_of)
 
 
 def purchase(
-    lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]
+    lines: Lines,
+    *,
+    location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+    **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Record a sale, removing the sold units from the stock for all lines or none.
 
@@ -364,6 +400,10 @@ def purchase(
     Args:
         lines: Quantities sold, as a mapping from SKU to quantity, a `Line`, or a sequence of lines.
         location: Location for lines that do not specify one.
+        locations: Locations to choose from instead of `location`, in order of preference. The first
+            one that has the whole order is used. Those that are not sellable are skipped.
+        split: If no location has the whole order, take each line from `locations` in order.
+        keep: Number of available units to leave at each level, as a safety stock.
         **options: See `CommandOptions`.
 
     Returns:
@@ -377,7 +417,7 @@ def purchase(
     """
     if options.get("reason") is None:
         options["reason"] = "sold"
-    return ship(lines, location=location, **options)
+    return ship(lines, location=location, locations=locations, split=split, keep=keep, **options)
 
 
 def adjust(
@@ -431,6 +471,9 @@ def set_on_hand(
     Pass exactly one of `if_version`, `if_on_hand` and `force=True`. The two preconditions prevent
     overwriting a sale that happened after you read the level.
 
+    This supersedes the level's lines in open stocktakes. With `reason="count"`, it is also the
+    level's last physical count, which contains all earlier movements.
+
     Args:
         sku: SKU of the item.
         quantity: New quantity on hand.
@@ -449,15 +492,13 @@ def set_on_hand(
         UnknownItem: The item does not exist.
         UnknownLocation: The location does not exist.
     """
-    if not isinstance(force, bool):
-        raise InvalidRequest("force must be a bool.")
     operation = commands.SetOnHand(
         text(sku),
         exact_int(quantity),
         text(location),
         exact_int(if_version),
         exact_int(if_on_hand),
-        force,
+        flag("force", force),
         metadata_of(options),
     )
     return _call(operation, options, receipt_of)
@@ -492,11 +533,30 @@ def transfer(
     return _call(operation, options, receipt_of)
 
 
-def reverse(seq: int, **options: Unpack[CommandOptions]) -> Call[Receipt]:
-    """Undo the stock movements of an earlier command by applying the opposite movements.
+def reverse(
+    seq: int,
+    lines: Lines | None = None,
+    *,
+    location: str | None = None,
+    restock: bool = True,
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
+    """Take back goods from a sale, or undo the stock movements of a mistaken command.
+
+    The inventory remembers how much of each line has been reversed, and never reverses more than
+    the command moved. The reference defaults to that of a sale.
+
+    With the reason "correction", the entry is taken to be a mistake. If its level has been counted
+    since, `on_hand` is already right and stays unchanged. With the reason "returned", the goods
+    really move. The default is "returned" for a sale if you pass `lines`, `location` or `restock`,
+    and "correction" otherwise.
 
     Args:
-        seq: Seq of the command to undo.
+        seq: Seq of the command to reverse.
+        lines: Positive quantities to reverse, or None for all that remain.
+        location: Location that receives the goods of a sale, such as a quarantine. By default, they
+            return to the locations that they left.
+        restock: Pass False to record the return of a sale without adding the goods to the stock.
         **options: See `CommandOptions`.
 
     Returns:
@@ -505,12 +565,22 @@ def reverse(seq: int, **options: Unpack[CommandOptions]) -> Call[Receipt]:
     Raises:
         NotFound: No command was accepted at `seq`, or one of its items or locations has been
             deleted.
-        AlreadyExists: The command has already been reversed.
-        InvalidRequest: The command moved no stock.
+        QuantityExceeded: `lines` exceed what remains. The error lists every such line.
+        AlreadyExists: The command has already been reversed in full.
+        InvalidRequest: The command moved no stock, or `location` or `restock` is given for a
+            command that is not a sale.
         InsufficientStock: The units that the command added are no longer available.
         StaleVersion: The unit or scale of one of its items has changed since.
     """
-    return _call(commands.Reverse(exact_int(seq), metadata_of(options)), options, receipt_of)
+    seq, about = exact_int(seq), metadata_of(options)
+    if flag("restock", restock) and lines is None and location is None:
+        return _call(commands.Reverse(seq, about), options, receipt_of)
+    rows = () if lines is None else rows_of(lines)
+    if lines is not None and not rows:
+        raise InvalidRequest("lines must not be empty. Omit them to reverse all that remains.")
+    return _call(
+        commands.ReverseLines(seq, rows, text(location), restock, about), options, receipt_of
+    )
 
 
 # --- Reservations -----------------------------------------------------------------------------
@@ -521,6 +591,10 @@ def reserve(
     *,
     ttl: float = 900.0,
     location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+    commit: bool = False,
     **options: Unpack[CommandOptions],
 ) -> Call[Reservation]:
     """Reserve units for a limited time, for all lines or none.
@@ -533,6 +607,11 @@ def reserve(
             lines.
         ttl: Seconds until the reservation expires, at most 366 days.
         location: Location for lines that do not specify one.
+        locations: Locations to choose from instead of `location`, in order of preference. The first
+            one that has the whole order is used. Those that are not sellable are skipped.
+        split: If no location has the whole order, take each line from `locations` in order.
+        keep: Number of available units to leave at each level, as a safety stock.
+        commit: Commit the reservation at once, so that it never expires.
         **options: See `CommandOptions`.
 
     Returns:
@@ -546,8 +625,93 @@ def reserve(
         InvalidLocation: A location is not sellable.
         Rejected: The open reservations would exceed `Limits.reservations_max` lines.
     """
-    operation = commands.Reserve(
-        rows_of(lines), text(location), duration_us("ttl", ttl), metadata_of(options)
+    rows, location, ttl_us = rows_of(lines), text(location), duration_us("ttl", ttl)
+    about = metadata_of(options)
+    if not flag("commit", commit) and locations is None and type(keep) is int and not keep:
+        return _call(commands.Reserve(rows, location, ttl_us, about), options, last_reservation)
+    sourcing = sourcing_of(locations, split, keep)
+    operation = commands.ReserveFrom(rows, location, sourcing, None if commit else ttl_us, about)
+    return _call(operation, options, last_reservation)
+
+
+def backorder(
+    lines: Lines,
+    *,
+    location: str = MAIN,
+    at_most: int | None = None,
+    **options: Unpack[CommandOptions],
+) -> Call[Reservation]:
+    """Order units that need not be in stock yet.
+
+    The reservation is `waiting`, and never expires. Waiting units come before new sales, which get
+    only the stock that exceeds them. `watch` reports `backorder_ready` when the goods for this
+    order and all older ones are there. Then call `commit` or `fulfill`.
+
+    Args:
+        lines: Quantities to order, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines.
+        location: Location for lines that do not specify one.
+        at_most: Maximum number of units that may wait for each level, including those of other
+            orders. The cap also applies when this order is amended.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The new reservation.
+
+    Raises:
+        InsufficientStock: More than `at_most` units would wait. The error lists every such line.
+        ItemDiscontinued: An item is discontinued.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: A location is not sellable.
+        Rejected: The open reservations would exceed `Limits.reservations_max` lines.
+    """
+    operation = commands.Backorder(
+        rows_of(lines), text(location), exact_int(at_most), metadata_of(options)
+    )
+    return _call(operation, options, last_reservation)
+
+
+def amend(
+    reservation: int | Reservation,
+    lines: Lines,
+    *,
+    location: str | None = None,
+    if_version: int | None = None,
+    **options: Unpack[CommandOptions],
+) -> Call[Reservation]:
+    """Replace the open lines of a reservation.
+
+    The reservation keeps its id, state and deadline. Only an increase is checked against the stock.
+
+    Args:
+        reservation: The reservation or its id.
+        lines: All quantities that are to stay open. SKUs that are omitted or 0 are released.
+        location: Location for lines that do not specify one. By default, a SKU stays where it is
+            reserved, and a new SKU comes from the location of the reservation's first open line.
+        if_version: Apply the command only if the reservation has this version.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The updated reservation.
+
+    Raises:
+        InsufficientStock: Too few units are available for an increase. The error lists the
+            additional quantities.
+        StaleVersion: The reservation's version differs from `if_version`.
+        ReservationExpired: The reservation has expired.
+        ReservationClosed: The reservation was fulfilled or released.
+        UnknownReservation: The reservation does not exist.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: An increase is at a location that is not sellable.
+    """
+    rows = tuple(
+        LineRow(row.sku, row.quantity, text(location) if row.location is None else row.location)
+        for row in rows_of(lines)
+    )
+    operation = commands.Amend(
+        id_of(reservation), rows, exact_int(if_version), metadata_of(options)
     )
     return _call(operation, options, last_reservation)
 
@@ -579,7 +743,8 @@ def extend(
 def commit(reservation: int | Reservation, **options: Unpack[CommandOptions]) -> Call[Reservation]:
     """Commit a reservation, so that it no longer expires.
 
-    Do this before capturing the payment. Committing a reservation again has no effect.
+    Do this before capturing the payment. Committing a reservation again has no effect. A backorder
+    can be committed once its goods are there, even ahead of older backorders.
 
     Args:
         reservation: The reservation or its id.
@@ -589,6 +754,7 @@ def commit(reservation: int | Reservation, **options: Unpack[CommandOptions]) ->
         The committed reservation.
 
     Raises:
+        InsufficientStock: The goods for a backorder are not there yet.
         ReservationExpired: The reservation has expired.
         ReservationClosed: The reservation was fulfilled or released.
         UnknownReservation: The reservation does not exist.
@@ -597,45 +763,60 @@ def commit(reservation: int | Reservation, **options: Unpack[CommandOptions]) ->
     return _call(operation, options, last_reservation)
 
 
-def release(reservation: int | Reservation, **options: Unpack[CommandOptions]) -> Call[Reservation]:
-    """Release a reservation, making its units available again.
+def release(
+    reservation: int | Reservation, lines: Lines | None = None, **options: Unpack[CommandOptions]
+) -> Call[Reservation]:
+    """Release a reservation or a part of it, making the units available again.
 
-    This has no effect if the reservation has already been released or has expired.
+    Without `lines`, this has no effect if the reservation has already been released or has expired.
 
     Args:
         reservation: The reservation or its id.
+        lines: Quantities to release, or None for all that are open. Releasing the last open unit
+            ends the reservation.
         **options: See `CommandOptions`.
 
     Returns:
-        The reservation in its final state.
+        The updated reservation.
 
     Raises:
-        ReservationClosed: The reservation was fulfilled.
+        QuantityExceeded: `lines` exceed what is open. The error lists every such line.
+        ReservationClosed: The reservation was fulfilled, or has ended and `lines` are given.
         UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Release(id_of(reservation), metadata_of(options))
-    return _call(operation, options, last_reservation)
+    number, about = id_of(reservation), metadata_of(options)
+    if lines is None:
+        return _call(commands.Release(number, about), options, last_reservation)
+    return _call(commands.ReleaseLines(number, rows_of(lines), about), options, last_reservation)
 
 
-def fulfill(reservation: int | Reservation, **options: Unpack[CommandOptions]) -> Call[Reservation]:
-    """Ship the units of a held or committed reservation.
+def fulfill(
+    reservation: int | Reservation, lines: Lines | None = None, **options: Unpack[CommandOptions]
+) -> Call[Reservation]:
+    """Ship the open units of a reservation, or a part of them.
 
-    This never fails for lack of stock. The reference defaults to that of the reservation.
+    Only a backorder can fail for lack of stock. The reference defaults to that of the reservation.
 
     Args:
         reservation: The reservation or its id.
+        lines: Quantities to ship, or None for all that are open. Shipping the last open unit ends
+            the reservation.
         **options: See `CommandOptions`.
 
     Returns:
-        The fulfilled reservation.
+        The updated reservation. Its `version` is the seq of this shipment, for `reverse`.
 
     Raises:
+        QuantityExceeded: `lines` exceed what is open. The error lists every such line.
+        InsufficientStock: The goods for a backorder are not there yet.
         ReservationExpired: The reservation has expired.
         ReservationClosed: The reservation was already fulfilled or released.
         UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Fulfill(id_of(reservation), metadata_of(options))
-    return _call(operation, options, last_reservation)
+    number, about = id_of(reservation), metadata_of(options)
+    if lines is None:
+        return _call(commands.Fulfill(number, about), options, last_reservation)
+    return _call(commands.FulfillLines(number, rows_of(lines), about), options, last_reservation)
 
 
 # --- Stocktakes -------------------------------------------------------------------------------
@@ -661,17 +842,18 @@ def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Ca
 
 
 def record_count(
-    count: int | Count, lines: Lines, **options: Unpack[CommandOptions]
+    count: int | Count, lines: Lines, *, add: bool = False, **options: Unpack[CommandOptions]
 ) -> Call[tuple[CountLine, ...]]:
     """Record counted quantities in an open stocktake.
 
     Each quantity is compared with the stock on hand when this command is applied, so record it
-    right after counting. Recording a SKU again replaces its earlier quantity.
+    right after counting. Unless `add` is set, recording a SKU again replaces its line.
 
     Args:
         count: The stocktake or its id.
         lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
             sequence of lines. The lines must not specify a location.
+        add: Add to the quantities recorded so far, for a SKU that is on several shelves.
         **options: See `CommandOptions`.
 
     Returns:
@@ -683,8 +865,29 @@ def record_count(
         AlreadyExists: The stocktake has already been applied or discarded.
         TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
     """
-    operation = commands.RecordCount(id_of(count), rows_of(lines), metadata_of(options))
-    return _call(operation, options, last_count_lines)
+    kind = commands.AddToCount if flag("add", add) else commands.RecordCount
+    return _call(
+        kind(id_of(count), rows_of(lines), metadata_of(options)), options, last_count_lines
+    )
+
+
+def remove_from_count(
+    count: int | Count, skus: Sequence[str], **options: Unpack[CommandOptions]
+) -> Call[Receipt]:
+    """Remove lines from an open stocktake, so that applying it leaves their SKUs unchanged.
+
+    Args:
+        count: The stocktake or its id.
+        skus: SKUs of the lines.
+        **options: See `CommandOptions`.
+
+    Raises:
+        NotFound: The stocktake has no line for one of the SKUs.
+        UnknownCount: The stocktake does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
+    """
+    operation = commands.RemoveFromCount(id_of(count), names_of("skus", skus), metadata_of(options))
+    return _call(operation, options, receipt_of)
 
 
 def apply_count(
@@ -696,7 +899,8 @@ def apply_count(
     """Finish a stocktake, and correct the stock by the differences that it found.
 
     Each line's variance is added to `on_hand`, so sales and receipts since the count are preserved.
-    SKUs that were not recorded are unchanged.
+    SKUs that were not recorded are unchanged. A line is skipped if a later count or `set_on_hand`
+    has superseded it.
 
     Args:
         count: The stocktake or its id.
@@ -706,11 +910,11 @@ def apply_count(
         **options: See `CommandOptions`.
 
     Returns:
-        A receipt with the new levels and any released reservations.
+        A receipt with the new levels, any released reservations and any superseded lines.
 
     Raises:
         InsufficientStock: Too few units would remain for the held reservations, and `on_shortage`
-            is "reject".
+            is "reject". Or more units of a SKU have left since the count than were counted.
         CountBelowCommitted: Too few units would remain for the committed reservations.
         StaleVersion: An item's unit or scale has changed since it was counted.
         UnknownItem: An item has been deleted since it was counted.
@@ -752,7 +956,7 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
     Args:
         ops: Calls built with the functions in `distinv.calls`. They must not have their own
             idempotency keys.
-        **options: See `CommandOptions`. `reason`, `reference`, `note` and `occurred_at` are
+        **options: See `CommandOptions`. `reason`, `reference`, `note`, `occurred_at` and `late` are
             defaults for operations that do not set them.
 
     Returns:
@@ -870,12 +1074,15 @@ class AsyncCommands:
     transfer = _method(transfer)
     reverse = _method(reverse)
     reserve = _method(reserve)
+    backorder = _method(backorder)
+    amend = _method(amend)
     extend = _method(extend)
     commit = _method(commit)
     release = _method(release)
     fulfill = _method(fulfill)
     open_count = _method(open_count)
     record_count = _method(record_count)
+    remove_from_count = _method(remove_from_count)
     apply_count = _method(apply_count)
     discard_count = _method(discard_count)
     execute = _method(execute)
@@ -897,12 +1104,15 @@ class BlockingCommands:
     transfer = blocking(AsyncCommands.transfer)
     reverse = blocking(AsyncCommands.reverse)
     reserve = blocking(AsyncCommands.reserve)
+    backorder = blocking(AsyncCommands.backorder)
+    amend = blocking(AsyncCommands.amend)
     extend = blocking(AsyncCommands.extend)
     commit = blocking(AsyncCommands.commit)
     release = blocking(AsyncCommands.release)
     fulfill = blocking(AsyncCommands.fulfill)
     open_count = blocking(AsyncCommands.open_count)
     record_count = blocking(AsyncCommands.record_count)
+    remove_from_count = blocking(AsyncCommands.remove_from_count)
     apply_count = blocking(AsyncCommands.apply_count)
     discard_count = blocking(AsyncCommands.discard_count)
     execute = blocking(AsyncCommands.execute)

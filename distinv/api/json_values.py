@@ -16,6 +16,7 @@ from distinv.errors import (
     InsufficientStock,
     OutcomeUnknown,
     Overloaded,
+    QuantityExceeded,
     ReservationClosed,
     StaleVersion,
     WatchCompacted,
@@ -53,7 +54,7 @@ def plain_error(error: DistinvError) -> dict[str, Any]:
     if error.seq is not None:
         found["seq"] = error.seq
     match error:
-        case InsufficientStock() | CountBelowCommitted():
+        case InsufficientStock() | CountBelowCommitted() | QuantityExceeded():
             found["shortages"] = plain(error.shortages)
         case StaleVersion():
             found["current"] = plain(error.current)

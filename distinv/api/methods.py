@@ -95,6 +95,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         *,
         ttl: float = 900.0,
         location: str = MAIN,
+        locations: Sequence[str] | None = None,
+        split: bool = True,
+        keep: int = 0,
         **options: Unpack[CommandOptions],
     ) -> AsyncIterator[Reservation]:
         """Reserve units for a `with` block, and release them if the block raises an exception.
@@ -107,6 +110,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             lines: Quantities to reserve, as for `reserve`.
             ttl: Seconds until the reservation expires.
             location: Location for lines that do not specify one.
+            locations: Locations to choose from instead of `location`, as for `reserve`.
+            split: Whether the order may be taken from several of the `locations`.
+            keep: Number of available units to leave at each level.
             **options: See `CommandOptions`.
 
         Yields:
@@ -117,7 +123,17 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             ReservationClosed: The idempotency key was already used for a reservation that has since
                 ended.
         """
-        reservation = _still_open(await self.reserve(lines, ttl=ttl, location=location, **options))
+        reservation = _still_open(
+            await self.reserve(
+                lines,
+                ttl=ttl,
+                location=location,
+                locations=locations,
+                split=split,
+                keep=keep,
+                **options,
+            )
+        )
         try:
             yield reservation
         except BaseException:

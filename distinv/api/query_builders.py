@@ -171,6 +171,7 @@ def available(
     *,
     location: str | None = None,
     locations: Sequence[str] | None = None,
+    keep: int = 0,
     **options: Unpack[ReadOptions],
 ) -> PreparedQuery[int]:
     """Get the number of units of an item that can be sold.
@@ -181,6 +182,7 @@ def available(
         sku: SKU of the item.
         location: Count only this location.
         locations: Count only these locations. Cannot be combined with `location`.
+        keep: Number of available units to leave at each location, as a safety stock.
         **options: See `ReadOptions`.
 
     Raises:
@@ -193,9 +195,10 @@ def available(
         locations = (location,)
     _check_not_a_string("locations", locations)
     names = None if locations is None else tuple(text(name) for name in locations)
-    return _prepare(
-        queries.AvailableQuery(text(sku), names), options, lambda answer: int(answer.value)
-    )
+    query: queries.Query = queries.SurplusQuery(text(sku), names, exact_int(keep))
+    if type(keep) is int and not keep:  # Servers of earlier releases know only this query.
+        query = queries.AvailableQuery(text(sku), names)
+    return _prepare(query, options, lambda answer: int(answer.value))
 
 
 def get_item(sku: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Item]:
@@ -210,6 +213,27 @@ def get_item(sku: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Item]:
     """
     return _prepare(
         queries.ItemQuery(text(sku)), options, lambda answer: item_of(answer.items[0], answer.seq)
+    )
+
+
+def find_items(code: str, **options: Unpack[ReadOptions]) -> PreparedQuery[list[Item]]:
+    """Find the items that have a barcode.
+
+    The search covers each item's `barcodes`, and its attributes "barcode", "ean", "gtin" and "upc".
+    A SKU that looks like a GTIN counts as a barcode too. A UPC-A matches the EAN-13 that has an
+    additional leading zero.
+
+    Args:
+        code: The barcode, as a string.
+        **options: See `ReadOptions`.
+
+    Returns:
+        Up to 1,000 items, sorted by SKU. Several items may share a barcode.
+    """
+    return _prepare(
+        queries.BarcodeQuery(text(code)),
+        options,
+        lambda answer: [item_of(row, answer.seq) for row in answer.items],
     )
 
 
@@ -434,6 +458,32 @@ def list_counts(
     )
 
 
+def list_uncounted(
+    count: int | Count,
+    prefix: str = "",
+    after: Cursor | None = None,
+    limit: int = 100,
+    **options: Unpack[ReadOptions],
+) -> PreparedQuery[Page[Level]]:
+    """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
+
+    Args:
+        count: The stocktake or its id.
+        prefix: List only SKUs that start with this prefix.
+        after: Start after this cursor, which is the previous page's `next` or a SKU.
+        limit: Maximum number of levels in the page, up to 1,000.
+        **options: See `ReadOptions`.
+
+    Raises:
+        UnknownCount: The stocktake does not exist.
+    """
+    cursor = None if after is None else level_cursor(after)
+    query = queries.UncountedQuery(id_of(count), text(prefix), cursor, exact_int(limit))
+    return _prepare_page(
+        query, options, lambda page: [level_of(row, page.seq) for row in page.levels]
+    )
+
+
 def list_low_stock(
     prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
 ) -> PreparedQuery[Page[LowStock]]:
@@ -548,6 +598,7 @@ class AsyncQueries:
     levels = _method(levels)
     available = _method(available)
     get_item = _method(get_item)
+    find_items = _method(find_items)
     list_items = _method(list_items)
     list_locations = _method(list_locations)
     list_levels = _method(list_levels)
@@ -557,6 +608,7 @@ class AsyncQueries:
     list_reservations = _log_method(list_reservations)
     get_count = _method(get_count)
     list_counts = _method(list_counts)
+    list_uncounted = _method(list_uncounted)
     list_low_stock = _method(list_low_stock)
 
 
@@ -567,6 +619,7 @@ class BlockingQueries:
     levels = blocking(AsyncQueries.levels)
     available = blocking(AsyncQueries.available)
     get_item = blocking(AsyncQueries.get_item)
+    find_items = blocking(AsyncQueries.find_items)
     list_items = blocking(AsyncQueries.list_items)
     list_locations = blocking(AsyncQueries.list_locations)
     list_levels = blocking(AsyncQueries.list_levels)
@@ -576,6 +629,7 @@ class BlockingQueries:
     list_reservations = blocking(AsyncQueries.list_reservations)
     get_count = blocking(AsyncQueries.get_count)
     list_counts = blocking(AsyncQueries.list_counts)
+    list_uncounted = blocking(AsyncQueries.list_uncounted)
     list_low_stock = blocking(AsyncQueries.list_low_stock)
 
 

@@ -14,6 +14,7 @@ from typing import Literal, TypeAlias
 
 from distinv.api.values import item_of, location_of
 from distinv.api.watching import changes_of
+from distinv.inventory.protocol.barcodes import codes_of, normal_form
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import Effect, Kind
 from distinv.inventory.protocol.outcomes import CountRow, ThresholdRow
@@ -21,12 +22,11 @@ from distinv.inventory.protocol.queries import History, HistoryRow
 from distinv.model import Change, Item, Level, Location, LowStock
 
 RECENT_ROWS = 30
-BARCODE_ATTRIBUTES = ("barcode", "ean", "gtin", "upc")
 _SEARCHES_KEPT = 16
 
 Selection: TypeAlias = Literal["all", "low", "sold-out"]
-_Quantities: TypeAlias = tuple[int, int, int, int]
-"""The fields of a stock level, as the tuple `(on_hand, reserved, committed, version)`."""
+_Quantities: TypeAlias = tuple[int, int, int, int, int]
+"""The fields of a level, as the tuple `(on_hand, reserved, committed, version, waiting)`."""
 
 
 class StockCopy:
@@ -69,7 +69,7 @@ class StockCopy:
             elif isinstance(row, Location):
                 self.locations[row.name] = row
             elif isinstance(row, Level):
-                quantities = row.on_hand, row.reserved, row.committed, row.version
+                quantities = row.on_hand, row.reserved, row.committed, row.version, row.waiting
                 self._levels.setdefault(row.sku, {})[row.location] = quantities
             elif row.reorder_point is not None:
                 self.reorder_points[row.sku] = row.reorder_point
@@ -79,7 +79,7 @@ class StockCopy:
         for row in history.rows:
             for effect in effects_of(row):
                 for line in effect.lines:
-                    quantities = line.on_hand, line.reserved, line.committed, row.seq
+                    quantities = line.on_hand, line.reserved, line.committed, row.seq, line.waiting
                     self._levels.setdefault(line.sku, {})[line.location] = quantities
                     self._changed[line.sku] = None
                 if type(effect.subject) is CountRow:
@@ -130,8 +130,8 @@ class StockCopy:
     # --- Reading ------------------------------------------------------------------------------
 
     def level(self, sku: str, location: str) -> Level:
-        quantities = self._levels.get(sku, {}).get(location, (0, 0, 0, 0))
-        return Level(sku, location, *quantities, as_of=self.seq)
+        found = self._levels.get(sku, {}).get(location, (0, 0, 0, 0, 0))
+        return Level(sku, location, *found[:4], waiting=found[4], as_of=self.seq)
 
     def levels(self, sku: str) -> list[Level]:
         """Return an item's levels, sorted by location."""
@@ -139,9 +139,10 @@ class StockCopy:
 
     def available(self, sku: str) -> int:
         """Return the units available across all sellable locations."""
+        levels = self._levels.get(sku, {}).copy()
         return sum(
-            on_hand - reserved - committed
-            for name, (on_hand, reserved, committed, _) in self._levels.get(sku, {}).copy().items()
+            max(0, on_hand - reserved - committed - waiting)
+            for name, (on_hand, reserved, committed, _, waiting) in levels.items()
             if (location := self.locations.get(name)) is not None and location.sellable
         )
 
@@ -159,7 +160,7 @@ class StockCopy:
 
         If the code is itself a SKU, return only that SKU. Otherwise, look the code up as a barcode.
         """
-        return [code] if code in self.items else sorted(self._barcodes.get(_normal(code), ()))
+        return [code] if code in self.items else sorted(self._barcodes.get(normal_form(code), ()))
 
     def find(
         self, text: str, selection: Selection, start: int, count: int
@@ -205,18 +206,4 @@ class StockCopy:
 
 
 def _barcodes_of(item: Item) -> Iterable[str]:
-    codes = [
-        str(value)
-        for name, value in item.attributes.items()
-        if name.lower() in BARCODE_ATTRIBUTES and value
-    ]
-    return dict.fromkeys(map(_normal, [*codes, item.sku] if _is_gtin(item.sku) else codes))
-
-
-def _is_gtin(code: str) -> bool:
-    return code.isdecimal() and 11 <= len(code) <= 14
-
-
-def _normal(code: str) -> str:
-    """Pad a numeric barcode to 14 digits, because some scanners omit leading zeros."""
-    return code.zfill(14) if _is_gtin(code) else code
+    return codes_of(item.sku, item.attributes, item.barcodes)

@@ -34,6 +34,8 @@ from distinv.model import (
 
 T = TypeVar("T")
 
+_NAMED_LINES = 20
+
 RejectionError = DistinvError
 """The error of a rejected command: Rejected, NotFound or InvalidRequest, with a seq."""
 
@@ -69,6 +71,10 @@ def _error_of(refused: TextRejection) -> RejectionError:
             )
             if kind is errors.CountBelowCommitted:
                 return errors.CountBelowCommitted(message, shortages=shortages, seq=seq)
+            if kind is errors.QuantityExceeded:
+                return errors.QuantityExceeded(
+                    _naming(message, shortages), shortages=shortages, seq=seq
+                )
             return errors.InsufficientStock(message, shortages=shortages, seq=seq)
         case outcomes.ClosedState(state=state):
             if kind is errors.ReservationExpired:
@@ -84,6 +90,17 @@ def _error_of(refused: TextRejection) -> RejectionError:
             return kind(message, seq=seq)
 
 
+def _naming(message: str, shortages: tuple[Shortage, ...]) -> str:
+    """Append the lines that were exceeded to a message."""
+    parts = [
+        f"{each.requested} of {each.sku!r} at {each.location!r} requested, {each.available} left"
+        for each in shortages[:_NAMED_LINES]
+    ]
+    if len(shortages) > _NAMED_LINES:
+        parts.append(f"and {len(shortages) - _NAMED_LINES} more")
+    return f"{message.removesuffix('.')}: {'; '.join(parts)}."
+
+
 def receipt_of(accepted: Accepted, key: str | None) -> Receipt:
     seq, rows, reservations = accepted.seq, accepted.levels, accepted.reservations
     receipt = Receipt(
@@ -94,6 +111,13 @@ def receipt_of(accepted: Accepted, key: str | None) -> Receipt:
         accepted.replayed,
         tuple([reservation_of(row, seq) for row in reservations]) if reservations else (),
     )
+    if accepted.already_counted or accepted.counts:
+        applied = [row for row in accepted.counts if row.state == outcomes.CountState.APPLIED]
+        receipt = evolve(
+            receipt,
+            already_counted=tuple(starmap(_line_of, accepted.already_counted)),
+            superseded=tuple(line for row in applied for line in count_of(row, seq).lines),
+        )
     if not rows:
         return receipt
     return levels_later(receipt, lambda: tuple([level_of(row, seq) for row in rows]))
@@ -101,7 +125,14 @@ def receipt_of(accepted: Accepted, key: str | None) -> Receipt:
 
 def level_of(row: outcomes.LevelRow, as_of: int) -> Level:
     return Level(
-        row.sku, row.location, row.on_hand, row.reserved, row.committed, row.version, as_of=as_of
+        row.sku,
+        row.location,
+        row.on_hand,
+        row.reserved,
+        row.committed,
+        row.version,
+        waiting=row.waiting,
+        as_of=as_of,
     )
 
 
@@ -114,6 +145,7 @@ def item_of(row: outcomes.ItemRow, as_of: int) -> Item:
         row.attributes,
         row.discontinued,
         row.version,
+        barcodes=row.barcodes,
         as_of=as_of,
     )
 
@@ -146,6 +178,7 @@ _STATES: dict[int, ReservationState] = {
     outcomes.State.FULFILLED: "fulfilled",
     outcomes.State.RELEASED: "released",
     outcomes.State.EXPIRED: "expired",
+    outcomes.State.WAITING: "waiting",
 }
 _COUNT_STATES: dict[int, Literal["open", "applied", "discarded"]] = {
     outcomes.CountState.OPEN: "open",
@@ -174,16 +207,18 @@ def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
 
     If this release does not know the row's state, the reservation is shown as held and empty.
     """
-    lines = row.lines if row.state in _STATES else ()
+    lines = tuple(starmap(_line_of, row.lines)) if row.state in _STATES else ()
+    fulfilled = lines if row.state == outcomes.State.FULFILLED else ()
     return Reservation(
         row.id,
         _STATES.get(row.state, "held"),
-        tuple(starmap(_line_of, lines)),
+        lines,
         datetime_of(row.deadline_us) if row.deadline_us else None,
         datetime_of(row.created_us),
         row.reference or None,
         row.actor,
         row.version,
+        fulfilled=tuple(starmap(_line_of, row.fulfilled)) if row.fulfilled else fulfilled,
         as_of=as_of,
     )
 
@@ -193,7 +228,10 @@ def count_of(row: outcomes.CountRow, as_of: int) -> Count:
         row.id,
         row.location,
         _COUNT_STATES.get(row.state, "open"),
-        tuple(CountLine(line.sku, line.counted, line.expected) for line in row.lines),
+        tuple(
+            CountLine(line.sku, line.counted, line.expected, superseded=line.superseded)
+            for line in row.lines
+        ),
         datetime_of(row.created_us),
         row.reference or None,
         row.version,

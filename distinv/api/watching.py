@@ -27,6 +27,7 @@ from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import (
     DEFAULT_REASONS,
     KIND_NAMES,
+    SIDE_EFFECTS,
     SIGNALS,
     Effect,
     Kind,
@@ -268,8 +269,8 @@ class Watch:
                 return sku.startswith(self._prefix)
             case Location(name=name) | Count(location=name):
                 return self._location == name or (self._location is None and not self._prefix)
-            case Reservation(lines=lines):
-                return any(map(self._selects, lines))
+            case Reservation(lines=lines, fulfilled=fulfilled):
+                return any(map(self._selects, (*lines, *fulfilled)))
 
 
 def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> bool:
@@ -333,7 +334,8 @@ def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
 
 
 def _operations(effects: tuple[Effect, ...]) -> Sequence[Effect]:
-    """Return a command's effects, leaving out any reservation releases that a stocktake caused."""
+    """Return a command's effects, leaving out side effects such as the releases by a stocktake."""
+    effects = tuple([effect for effect in effects if effect.kind not in SIDE_EFFECTS])
     if any(effect.kind == Kind.APPLY_COUNT for effect in effects):
         return [effect for effect in effects if effect.kind != Kind.RELEASE]
     return effects
@@ -360,7 +362,9 @@ def _lines(effects: tuple[Effect, ...]) -> tuple[ChangeLine, ...]:
             key = line.sku, line.location
             before = lines.get(key)
             delta = line.delta + (before.delta if before is not None else 0)
-            lines[key] = ChangeLine(*key, delta, line.on_hand, line.reserved, line.committed)
+            lines[key] = ChangeLine(
+                *key, delta, line.on_hand, line.reserved, line.committed, waiting=line.waiting
+            )
     return tuple(lines.values())
 
 

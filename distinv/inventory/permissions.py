@@ -10,7 +10,14 @@ from collections.abc import Callable, Sequence
 from typing import assert_never
 
 from distinv.credentials import Claims, bit_of
-from distinv.inventory.protocol.commands import OPERATION_SINCE, Archive, Command, parse_session_key
+from distinv.inventory.protocol.commands import (
+    OPERATION_SINCE,
+    Archive,
+    Command,
+    Reverse,
+    ReverseLines,
+    parse_session_key,
+)
 from distinv.inventory.protocol.declarations import (
     ItemEntry,
     LocationEntry,
@@ -21,6 +28,7 @@ from distinv.inventory.protocol.declarations import (
     Stock,
     Target,
 )
+from distinv.inventory.protocol.history import Record, is_sale
 from distinv.inventory.protocol.queries import Query, ResolveQuery
 from distinv.inventory.state.tables import Tables
 from distinv.model import MAIN
@@ -28,11 +36,19 @@ from distinv.model import MAIN
 _RIGHT_BIT = {kind: bit_of(kind.right) for kind in OPERATION_SINCE}
 
 
-def check_right(command: Command, claims: Claims) -> str:
-    """Return an error message if the credential lacks a right that the command needs, else ""."""
+def check_right(command: Command, claims: Claims, record_of: Callable[[int], Record | None]) -> str:
+    """Return an error message if the credential lacks a right that the command needs, else "".
+
+    `record_of` returns the ledger record at a seq. The right `sell` is enough to reverse a sale.
+    """
     for operation in command.operations:
-        if not claims.rights & _RIGHT_BIT[type(operation)]:
-            return claims.lacks(operation.right)
+        if claims.rights & _RIGHT_BIT[type(operation)]:
+            continue
+        if isinstance(operation, Reverse | ReverseLines) and claims.may("sell"):
+            record = record_of(operation.seq)
+            if record is not None and is_sale(record):
+                continue
+        return claims.lacks(operation.right)
     return ""
 
 
@@ -90,10 +106,12 @@ def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]
             return (target.location,)
         case OfReservation():
             row = tables.reservations.rows.get(target.id)
-            return (None,) if row is None else [location for _, location, _ in row.lines]
+            return (None,) if row is None else [line[1] for line in row.lines or row.fulfilled]
         case OfStocktake():
             count = tables.counts.get(target.id)
             return (None if count is None else count.location,)
+        case OfCommand(location=str() as location):
+            return (location,)
         case OfCommand():
             record = tables.ledger.record(target.seq)
             if record is None:

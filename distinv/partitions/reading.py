@@ -96,6 +96,11 @@ async def _items(requests: Requests, query: q.ItemListQuery, parts: Parts) -> q.
     return q.Items(NO_SEQ, *_page(await _query_each(requests, parts), query.limit, "items", "sku"))
 
 
+async def _by_barcode(requests: Requests, query: q.BarcodeQuery, parts: Parts) -> q.Items:
+    found = await _query_each(requests, parts)
+    return q.Items(NO_SEQ, _page(found, LIMITS.page_rows, "items", "sku")[0])
+
+
 async def _level_list(requests: Requests, query: q.LevelListQuery, parts: Parts) -> q.Levels:
     found = await _query_each(requests, parts)
     return q.Levels(NO_SEQ, *_page(found, query.limit, "levels", "sku", "location"))
@@ -173,6 +178,7 @@ async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.D
 
 _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = {
     q.ItemListQuery: _items,
+    q.BarcodeQuery: _by_barcode,
     q.LevelListQuery: _level_list,
     q.LowStockQuery: _low_stock,
     q.LevelsQuery: _levels,

@@ -31,6 +31,7 @@ from distinv.inventory.protocol.outcomes import CountRow, LocationRow, Reservati
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import LOW, OUT
 from distinv.inventory.state.horizon import Horizon
+from distinv.inventory.state.item_rows import stored_item
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
@@ -39,7 +40,11 @@ from distinv.model import MAIN, datetime_of
 from distinv.wire.shared_limits import with_shared_limits
 
 _encode = msgspec.msgpack.Encoder().encode
-_NUMBERED = {Kind.RESERVE.value: "reservations", Kind.OPEN_COUNT.value: "counts"}
+_NUMBERED = {
+    Kind.RESERVE.value: "reservations",
+    Kind.BACKORDER.value: "reservations",
+    Kind.OPEN_COUNT.value: "counts",
+}
 """For each kind of effect that assigns an id, the table of those ids."""
 
 
@@ -199,6 +204,7 @@ def _drop_after(database: sqlite3.Connection, state: StoreState, number: int) ->
             rows = list(LedgerReader(database).rows(whole + 1, seq))
             database.executemany("INSERT INTO ledger VALUES (?, ?, ?, ?)", rows)
         database.execute("DELETE FROM ledger_blocks WHERE seq > ?", (seq,))
+        database.execute("DELETE FROM partial_reversals WHERE by_seq > ?", (seq,))
     for table in ("ledger", "ledger_references", "keys"):
         database.execute(f"DELETE FROM {table} WHERE seq > ?", (seq,))
     database.execute("DELETE FROM expiries WHERE (seq, number) > (?, ?)", (seq, number))
@@ -218,24 +224,20 @@ def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
     for (sku, name), level in replay.levels.items():
         stocked[name] += level.on_hand > 0
         if name in locations and locations[name].sellable:
-            available[sku] += level.on_hand - level.reserved - level.committed
+            available[sku] += max(
+                0, level.on_hand - level.reserved - level.committed - level.waiting
+            )
     for table in ("items", "locations", "levels", "thresholds"):
         database.execute(f"DELETE FROM {table}")
     write = database.executemany
-    write(
-        "INSERT INTO items VALUES (?, ?, ?, ?, ?, ?, ?)",
-        (
-            (sku, at.name, at.unit, at.scale, _encode(at.attributes), at.discontinued, at.version)
-            for sku, at in replay.items.items()
-        ),
-    )
+    write("INSERT INTO items VALUES (?, ?, ?, ?, ?, ?, ?)", map(stored_item, replay.items.values()))
     write(
         "INSERT INTO locations VALUES (?, ?, ?, ?)",
         ((name, row.sellable, row.version, stocked[name]) for name, row in locations.items()),
     )
     write(
         "INSERT INTO levels VALUES (?, ?, ?, ?, ?, ?, ?)",
-        ((*key, *astuple(level)) for key, level in replay.levels.items()),
+        ((*key, *astuple(level)[:5]) for key, level in replay.levels.items()),
     )
     write(
         "INSERT INTO thresholds VALUES (?, ?, ?)",
@@ -244,6 +246,13 @@ def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
             for sku, point in replay.thresholds.items()
         ),
     )
+    if state.indexed_after is not None:
+        database.execute("DELETE FROM barcodes")  # The store rebuilds this index as it runs.
+        database.execute("DELETE FROM last_counts")
+        write(
+            "INSERT INTO last_counts VALUES (?, ?, ?, ?, ?)",
+            ((*key, *count) for key, count in replay.last_counts.items()),
+        )
     counts = [(row.id, row.state, _encode(row)) for row in replay.counts.values()]
     write("REPLACE INTO counts VALUES (?, ?, ?)", counts)
     for row in replay.reservations.values():

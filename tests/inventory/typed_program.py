@@ -3,6 +3,7 @@
 Each `type: ignore` marks a mistake that mypy must detect, since an unused ignore is an error.
 """
 
+from collections.abc import Sequence
 from typing import Protocol, Unpack, assert_type
 
 import distinv.sync
@@ -29,9 +30,18 @@ class Seller(Protocol):
 
 class Subclass(InventoryClient):
     async def ship(
-        self, lines: Lines, *, location: str = "main", **options: Unpack[CommandOptions]
+        self,
+        lines: Lines,
+        *,
+        location: str = "main",
+        locations: Sequence[str] | None = None,
+        split: bool = True,
+        keep: int = 0,
+        **options: Unpack[CommandOptions],
     ) -> Receipt:
-        return await super().ship(lines, location=location, **options)
+        return await super().ship(
+            lines, location=location, locations=locations, split=split, keep=keep, **options
+        )
 
 
 async def asynchronous(client: InventoryClient, partitioned: PartitionedClient) -> Seller:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from distinv.config import MILLISECOND
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, applies
-from distinv.inventory.database.replay import Reversal, Row, StoredReplay
+from distinv.inventory.database.replay import PartialReversal, Reversal, Row, StoredReplay
 from distinv.inventory.database.schema import OPENING_TABLE
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import Effect, Kind, Record, decode_effects, fingerprint
@@ -137,12 +137,15 @@ def _lines_of(effect: Effect, replay: StoredReplay) -> int:
 
 
 def _delete(tables: Tables, row: Row) -> None:
+    key: tuple[int, ...]
     if isinstance(row, Reversal):
-        table, column, key = "reversals", "seq", row.seq
+        table, where, key = "reversals", "seq = ?", (row.seq,)
+    elif isinstance(row, PartialReversal):
+        table, where, key = "partial_reversals", "seq = ? AND by_seq = ?", row[:2]
     else:
         table = "counts" if isinstance(row, CountRow) else "reservations"
-        column, key = "id", row.id
-    rows = f"FROM {table} WHERE {column} = ?"
-    for stored in tables.database.execute(f"SELECT * {rows}", (key,)).fetchall():
+        where, key = "id = ?", (row.id,)
+    rows = f"FROM {table} WHERE {where}"
+    for stored in tables.database.execute(f"SELECT * {rows}", key).fetchall():
         tables.digest_sum = (tables.digest_sum - contribution(table, *stored)) % DIGEST_MODULUS
-    tables.database.execute(f"DELETE {rows}", (key,))
+    tables.database.execute(f"DELETE {rows}", key)

@@ -14,10 +14,19 @@ from distinv.inventory.apply import (  # noqa: F401 (they fill APPLY)
     archiving,
     holds,
     operations,
+    reversals,
+    sourcing,
     stocktake,
 )
 from distinv.inventory.apply.transaction import APPLY, OperationRejected, Transaction
-from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Command
+from distinv.inventory.protocol.commands import (
+    NO_METADATA,
+    OPERATION_SINCE,
+    ORDERS_SINCE,
+    Command,
+    Metadata,
+)
+from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.declarations import require_all
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import KeyUse, Kind, replayed_outcome, with_subjects
@@ -98,6 +107,21 @@ class Execution:
             holds.expire(transaction, row)
         self._add_signals(transaction)
         self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
+        self._signal_ready_backorders()
+
+    def _signal_ready_backorders(self) -> None:
+        """Record a signal for each backorder whose goods have arrived.
+
+        A delivery can serve many orders, so like expiries, these signals get their own rows.
+        """
+        tables = self._tables
+        ready = tables.backorders.take_ready(tables.reservations.rows.live, tables.level)
+        transaction = self._between_commands()
+        for row in ready:
+            transaction.record(Kind.BACKORDER_READY, Metadata("", row.reference), subject=row)
+            if transaction.weight >= self._limits.reservations_expired or row is ready[-1]:
+                tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
+                transaction = self._between_commands()
 
     def _between_commands(self) -> Transaction:
         """Return a transaction for effects that do not belong to a command."""
@@ -127,6 +151,7 @@ class Execution:
             len(command.operations) > 1
             or not first.bounded
             or len(getattr(first, "lines", ())) > _FEW_LINES
+            or (first.about.occurred is not None and self.protocol >= ORDERS_SINCE)
         )
         transaction = Transaction(
             self._tables,
@@ -161,6 +186,8 @@ class Execution:
         self._tables.ledger.add(self.seq, self.time_us, actor, transaction.effects)
         if last and self.protocol >= 2:
             self.emit_pending_signals(last)
+        if self._tables.backorders.touched:
+            self._signal_ready_backorders()
         self._transaction = transaction
         return Accepted(self.seq, self.time_us)
 
@@ -200,6 +227,8 @@ class Execution:
             tuple([cell.row() for cell in transaction.items]) if transaction.items else (),
             (*transaction.reopened, *[cell.row() for cell in locations]) if locations else (),
         )
+        if transaction.already_counted:
+            whole = msgspec.structs.replace(whole, already_counted=transaction.already_counted)
         return with_subjects(whole, transaction.subjects) if transaction.subjects else whole
 
     def emit_pending_signals(self, last: str = "") -> None:
@@ -236,5 +265,7 @@ class Execution:
         """
         self.seq = max(self.seq, self.skipped_to) + 1
         code = code or code_of(reason)
+        if self.protocol < ORDERS_SINCE:
+            detail = in_protocol_2(detail)  # Sessions store the encoded rejection.
         rejection = CodedRejection(self.seq, self.time_us, code, reason, values, detail, operation)
         return rejection if self.protocol >= 2 else with_message(rejection)

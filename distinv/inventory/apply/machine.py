@@ -534,11 +534,15 @@ class StateMachine:
 
     def check_command_access(self, command: Command, claims: Claims) -> str:
         """Return the reason why a credential may not run a command, or "" if it may."""
-        denied = check_right(command, claims)
+        denied = check_right(command, claims, self._record)
         if denied or not claims.locations:
             return denied
         with self._guard():
             return check_locations(command, claims, self._tables, self.seq)
+
+    def _record(self, seq: int) -> Record | None:
+        with self._guard():
+            return self._tables.ledger.record(seq)
 
     def check_query_access(self, query: bytes, claims: Claims) -> str:
         """Return the reason why a credential may not run a query, or "" if it may."""
@@ -812,6 +816,7 @@ class StateMachine:
         tables, keys = self._tables, self._keys
         tables.begin()
         tables.write()
+        tables.barcodes.extend()
         keys.write()
         change = keys.digest_change + self._session_rows.write(self._sessions.take_changed())
         tables.digest_sum = (tables.digest_sum + change) % DIGEST_MODULUS

@@ -1,12 +1,15 @@
 """Stock and catalog operations. Each one runs all its checks before making any change.
 
-Reservation operations are in `holds`, and stocktake operations are in `stocktake`.
+The other operations are in `holds` (reservations), `sourcing`, `stocktake` and `reversals`.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from msgspec.structs import replace
+
+from distinv.inventory.apply.late import Timing, count_time, mark_counted, revise_open_lines
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -15,22 +18,23 @@ from distinv.inventory.apply.transaction import (
     check_for_sale,
     check_overflow,
 )
-from distinv.inventory.apply.units import check_reversible, converted_reorder_point, retire_unit
+from distinv.inventory.apply.units import converted_reorder_point, retire_unit
 from distinv.inventory.protocol.commands import (
+    ORDERS_SINCE,
     Adjust,
     DeleteItem,
     DeleteLocation,
     EnsureLocation,
     PutItem,
+    PutItemWithBarcodes,
     PutLocation,
     Receive,
-    Reverse,
     SetOnHand,
     SetThresholds,
     Ship,
     Transfer,
 )
-from distinv.inventory.protocol.history import Reversed
+from distinv.inventory.protocol.history import Counted
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ThresholdRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
@@ -53,7 +57,7 @@ def _receive(transaction: Transaction, operation: Receive) -> None:
         if cell.item.discontinued:
             raise OperationRejected(Reason.DISCONTINUED, cell.item.sku)
         check_overflow(transaction, cell, quantity)
-    transaction.record(
+    Timing.of(transaction, operation.about).record(
         operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
     )
 
@@ -61,21 +65,24 @@ def _receive(transaction: Transaction, operation: Receive) -> None:
 @applies(Ship)
 def _ship(transaction: Transaction, operation: Ship) -> None:
     wanted = transaction.tables.summed(operation.lines, operation.location)
-    check_for_sale(wanted)
-    transaction.record(
-        operation.kind, operation.about, [(cell, -quantity, 0, 0) for cell, quantity in wanted]
-    )
+    shifts = [(cell, -quantity, 0, 0) for cell, quantity in wanted]
+    if operation.about.occurred is None:  # This is the most frequent command.
+        check_for_sale(wanted)
+        transaction.record(operation.kind, operation.about, shifts)
+        return
+    timing = Timing.of(transaction, operation.about)
+    check_for_sale(timing.uncounted(wanted))
+    timing.record(operation.kind, operation.about, shifts)
 
 
 @applies(Adjust)
 def _adjust(transaction: Transaction, operation: Adjust) -> None:
     changes = transaction.tables.summed(operation.lines, operation.location)
-    check_available([(cell, -delta) for cell, delta in changes])
+    timing = Timing.of(transaction, operation.about)
+    check_available(timing.uncounted([(cell, -delta) for cell, delta in changes]))
     for cell, delta in changes:
         check_overflow(transaction, cell, delta)
-    transaction.record(
-        operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
-    )
+    timing.record(operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes])
 
 
 @applies(SetOnHand)
@@ -87,7 +94,12 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
         raise _stale(Reason.LEVEL_ON_HAND, cell, cell.on_hand, operation.if_on_hand)
     delta = operation.quantity - cell.on_hand
     check_available([(cell, -delta)])
-    transaction.record(operation.kind, operation.about, [(cell, delta, 0, 0)])
+    counted = None
+    if operation.about.reason == "count" and transaction.protocol >= ORDERS_SINCE:
+        counted = Counted(count_time(transaction, operation.about))
+        mark_counted(transaction, cell, transaction.seq, counted.time_us)
+    transaction.record(operation.kind, operation.about, [(cell, delta, 0, 0)], counted)
+    revise_open_lines(transaction, [cell], lambda _, line: replace(line, superseded=True))
 
 
 @applies(Transfer)
@@ -99,8 +111,9 @@ def _transfer(transaction: Transaction, operation: Transfer) -> None:
         target = tables.level(cell.item.sku, operation.destination)
         check_overflow(transaction, target, quantity)
         shifts += ((cell, -quantity, 0, 0), (target, quantity, 0, 0))
-    check_available(sources)
-    transaction.record(operation.kind, operation.about, shifts)
+    timing = Timing.of(transaction, operation.about)
+    check_available(timing.uncounted(sources))
+    timing.record(operation.kind, operation.about, shifts)
 
 
 def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> OperationRejected:
@@ -113,8 +126,7 @@ def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> Operatio
 # --- catalog ----------------------------------------------------------------------------------
 
 
-@applies(PutItem)
-def _put_item(transaction: Transaction, operation: PutItem) -> None:
+def _put_item(transaction: Transaction, operation: PutItem | PutItemWithBarcodes) -> None:
     tables = transaction.tables
     cell = tables.find_item(operation.sku)
     _check_item_version(operation.sku, cell, operation.if_version)
@@ -132,8 +144,12 @@ def _put_item(transaction: Transaction, operation: PutItem) -> None:
     transaction.record(operation.kind, operation.about, subject=threshold, item=cell.row())
 
 
+applies(PutItem)(_put_item)
+applies(PutItemWithBarcodes)(_put_item)
+
+
 def _change_unit(
-    transaction: Transaction, cell: ItemCell, operation: PutItem
+    transaction: Transaction, cell: ItemCell, operation: PutItem | PutItemWithBarcodes
 ) -> ThresholdRow | None:
     """Prepare to change an item's unit or scale.
 
@@ -142,6 +158,7 @@ def _change_unit(
     transaction.weight += transaction.tables.count_locations() // 10
     if transaction.tables.has_stock(cell.sku):
         raise OperationRejected(Reason.UNIT_IS_FIXED, cell.sku)
+    _check_no_backorders(transaction.tables, cell.sku)
     point = converted_reorder_point(transaction, cell, operation)
     retire_unit(transaction, cell)
     if point is None:
@@ -150,7 +167,7 @@ def _change_unit(
     return ThresholdRow(cell.sku, point, 0)
 
 
-def _fill_item(cell: ItemCell, operation: PutItem, seq: int) -> None:
+def _fill_item(cell: ItemCell, operation: PutItem | PutItemWithBarcodes, seq: int) -> None:
     if operation.name is not None:
         cell.name = operation.name
     if operation.unit is not None:
@@ -161,13 +178,15 @@ def _fill_item(cell: ItemCell, operation: PutItem, seq: int) -> None:
         cell.attributes = dict(sorted(operation.attributes.items()))
     if operation.discontinued is not None:
         cell.discontinued = operation.discontinued
+    if isinstance(operation, PutItemWithBarcodes):
+        cell.barcodes = operation.barcodes
     cell.version = seq
 
 
 def _restore_item(tables: Tables, cell: ItemCell, row: Any) -> None:
     cell.name, cell.unit, cell.scale = row.name, row.unit, row.scale
     cell.attributes, cell.discontinued = row.attributes, row.discontinued
-    cell.version = row.version
+    cell.version, cell.barcodes = row.version, row.barcodes
     tables.change_item(cell)
 
 
@@ -179,11 +198,18 @@ def _delete_item(transaction: Transaction, operation: DeleteItem) -> None:
         raise OperationRejected(Reason.NO_ITEM, operation.sku)
     if transaction.tables.has_stock(cell.sku):
         raise OperationRejected(Reason.ITEM_HAS_STOCK, cell.sku)
+    _check_no_backorders(transaction.tables, cell.sku)
     transaction.add_undo(transaction.tables.restore_item, cell)
     _set_threshold(transaction, cell, None)
     retire_unit(transaction, cell)
     transaction.tables.remove_item(cell)
     transaction.record(operation.kind, operation.about, item=cell.row())
+
+
+def _check_no_backorders(tables: Tables, sku: str) -> None:
+    waiting = tables.backorders.units
+    if waiting and any((sku, location.name) in waiting for location in tables.locations()):
+        raise OperationRejected(Reason.HAS_BACKORDERS, sku)
 
 
 def _check_item_version(sku: str, cell: ItemCell | None, wanted: int | None) -> None:
@@ -240,6 +266,8 @@ def _delete_location(transaction: Transaction, operation: DeleteLocation) -> Non
         raise OperationRejected(Reason.NO_LOCATION, operation.name)
     if cell.stocked:
         raise OperationRejected(Reason.LOCATION_HAS_STOCK, cell.name)
+    if any(location == cell.name for _, location in transaction.tables.backorders.units):
+        raise OperationRejected(Reason.HAS_BACKORDERS, cell.name)
     transaction.add_undo(transaction.tables.restore_location, cell)
     transaction.tables.remove_location(cell)
     transaction.record(operation.kind, operation.about, location=cell.row())
@@ -268,32 +296,3 @@ def _set_threshold(transaction: Transaction, cell: ItemCell, reorder_point: int 
 
 def _restore_threshold(cell: ItemCell, before: ThresholdCell | None) -> None:
     cell.threshold = before
-
-
-@applies(Reverse)
-def _reverse(transaction: Transaction, operation: Reverse) -> None:
-    ledger = transaction.tables.ledger
-    if operation.seq <= ledger.horizon.seq:
-        raise OperationRejected(Reason.SEQ_ARCHIVED, operation.seq, ledger.horizon.seq)
-    record = ledger.record(operation.seq) if operation.seq < transaction.seq else None
-    if record is None:
-        raise OperationRejected(Reason.NOT_ACCEPTED, operation.seq)
-    by = ledger.reverser_of(operation.seq)
-    if by is not None:
-        raise OperationRejected(Reason.ALREADY_REVERSED, operation.seq, by)
-    sums: dict[tuple[str, str], int] = {}
-    for effect in record.effects:
-        for line in effect.lines:
-            key = line.sku, line.location
-            sums[key] = sums.get(key, 0) - line.delta
-    changes = [(transaction.tables.level(*key), delta) for key, delta in sums.items() if delta]
-    if not changes:
-        raise OperationRejected(Reason.MOVED_NOTHING, operation.seq)
-    check_reversible(transaction, record, [cell.item for cell, _ in changes])
-    check_available([(cell, -delta) for cell, delta in changes])
-    for cell, delta in changes:
-        check_overflow(transaction, cell, delta)
-    transaction.add_undo(ledger.unmark_reversed, operation.seq)
-    ledger.mark_reversed(operation.seq, transaction.seq)
-    shifts = [(cell, delta, 0, 0) for cell, delta in changes]
-    transaction.record(operation.kind, operation.about, shifts, Reversed(operation.seq))

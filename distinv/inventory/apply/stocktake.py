@@ -3,6 +3,10 @@
 Each counted quantity is compared with the stock that was on hand when the quantity was recorded,
 and only the difference is applied. Sales, receipts and transfers between counting and applying are
 therefore preserved, and the shop can stay open during a stocktake.
+
+A difference must be applied only once, even if several stocktakes have found it. Applying a line
+therefore supersedes the lines that other open stocktakes recorded earlier for its level, and
+changes `expected` in those that they recorded later. See also `late`.
 """
 
 from __future__ import annotations
@@ -13,21 +17,32 @@ from typing import Any
 import msgspec
 
 from distinv.inventory.apply.holds import release
+from distinv.inventory.apply.late import count_time, expecting_more, mark_counted, revise_open_lines
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
     applies,
     check_overflow,
     shortage_rejection,
+    shortages,
 )
 from distinv.inventory.apply.units import check_counted_unit, measure_of
-from distinv.inventory.protocol.commands import ApplyCount, DiscardCount, OpenCount, RecordCount
+from distinv.inventory.protocol.commands import (
+    ORDERS_SINCE,
+    AddToCount,
+    ApplyCount,
+    DiscardCount,
+    OpenCount,
+    RecordCount,
+    RemoveFromCount,
+)
 from distinv.inventory.protocol.outcomes import (
     CountLineRow,
     CountRow,
     CountState,
     ReservationRow,
     ShortageRow,
+    Shortages,
     State,
 )
 from distinv.inventory.protocol.rejections import Reason
@@ -55,17 +70,23 @@ def _open_count(transaction: Transaction, operation: OpenCount) -> None:
     transaction.record(operation.kind, about, subject=row)
 
 
-@applies(RecordCount)
-def _record_count(transaction: Transaction, operation: RecordCount) -> None:
+def _record_count(transaction: Transaction, operation: RecordCount | AddToCount) -> None:
     row = _find(transaction, operation.count)
+    recorded = {line.sku: line for line in row.lines}
+    is_dated = transaction.protocol >= ORDERS_SINCE
+    moment = (transaction.seq, count_time(transaction, operation.about)) if is_dated else (0, 0)
     counted: dict[str, int] = {}
     for line in operation.lines:  # The same SKU may be on two shelves.
         counted[line.sku] = counted.get(line.sku, 0) + line.quantity
     lines: dict[str, CountLineRow] = {}
     for sku, quantity in sorted(counted.items()):
         cell = transaction.tables.level(sku, row.location)
-        lines[sku] = CountLineRow(sku, quantity, cell.on_hand, measure_of(transaction, cell.item))
-    together = {line.sku: line for line in row.lines} | lines
+        if isinstance(operation, AddToCount) and (line_so_far := recorded.get(sku)) is not None:
+            lines[sku] = _added(transaction, line_so_far, cell, quantity)
+        else:
+            measure = measure_of(transaction, cell.item)
+            lines[sku] = CountLineRow(sku, quantity, cell.on_hand, measure, *moment)
+    together = recorded | lines
     if len(together) > transaction.limits.lines_per_command:
         raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)
     transaction.weight += len(together)
@@ -74,22 +95,51 @@ def _record_count(transaction: Transaction, operation: RecordCount) -> None:
     transaction.record(operation.kind, operation.about, subject=part)
 
 
+applies(RecordCount)(_record_count)
+applies(AddToCount)(_record_count)
+
+
+def _added(
+    transaction: Transaction, line: CountLineRow, cell: LevelCell, quantity: int
+) -> CountLineRow:
+    """Add the units on another shelf to a line.
+
+    The line keeps the expected quantity of the first shelf. If a unit was sold from the second
+    shelf in between, the stock therefore ends too low rather than too high.
+    """
+    check_counted_unit(transaction, line, cell.item)
+    if line.counted + quantity > transaction.limits.level_max:
+        raise OperationRejected(Reason.LEVEL_OVERFLOW, line.sku, cell.location.name)
+    return msgspec.structs.replace(line, counted=line.counted + quantity)
+
+
+@applies(RemoveFromCount)
+def _remove_from_count(transaction: Transaction, operation: RemoveFromCount) -> None:
+    row = _find(transaction, operation.count)
+    lines = {line.sku: line for line in row.lines}
+    for sku in operation.skus:
+        if sku not in lines:
+            raise OperationRejected(Reason.NOT_COUNTED, row.id, sku)
+    removed = tuple([lines.pop(sku) for sku in sorted(set(operation.skus))])
+    transaction.weight += len(lines)
+    _change(transaction, row, lines=tuple(lines.values()))
+    part = msgspec.structs.replace(row, version=transaction.seq, lines=removed)
+    transaction.record(operation.kind, operation.about, subject=part)
+
+
 @applies(ApplyCount)
 def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
     row = _find(transaction, operation.count)
-    changes = [
-        (transaction.tables.level(line.sku, row.location), line.counted - line.expected)
-        for line in row.lines
-    ]
-    for line, (cell, _) in zip(row.lines, changes):
+    level = transaction.tables.level
+    applied = {level(line.sku, row.location): line for line in row.lines if not line.superseded}
+    changes = [(cell, line.counted - line.expected) for cell, line in applied.items()]
+    for cell, line in applied.items():
         check_counted_unit(transaction, line, cell.item)
-    _check_committed(changes)
-    short = [
-        (cell, -delta - cell.available) for cell, delta in changes if cell.available + delta < 0
-    ]
+    _check_committed(transaction, changes)
+    short = [(cell, -delta - cell.free) for cell, delta in changes if cell.free + delta < 0]
     if short and not operation.release_held:
         rows = tuple(
-            ShortageRow(cell.item.sku, cell.location.name, cell.available + lack, cell.available)
+            ShortageRow(cell.item.sku, cell.location.name, cell.free + lack, cell.free)
             for cell, lack in short
         )
         raise shortage_rejection(rows)
@@ -103,11 +153,35 @@ def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
         release(transaction, reservation, operation.about)
     ended = _end(transaction, row, CountState.APPLIED)
     shifts = [(cell, delta, 0, 0) for cell, delta in changes]
-    transaction.record(operation.kind, operation.about, shifts, ended)
+    superseded = tuple([line for line in row.lines if line.superseded])
+    subject = msgspec.structs.replace(ended, lines=superseded)
+    transaction.record(operation.kind, operation.about, shifts, subject)
+    _settle(transaction, applied)
 
 
-def _check_committed(changes: Iterable[tuple[LevelCell, int]]) -> None:
-    """Reject a stocktake that would reduce the stock below the committed quantity."""
+def _settle(transaction: Transaction, applied: dict[LevelCell, CountLineRow]) -> None:
+    """Make applied lines the last counts of their levels, and revise other open stocktakes."""
+    for cell, line in applied.items():
+        if line.seq:
+            mark_counted(transaction, cell, line.seq, line.time_us)
+
+    def revise(cell: LevelCell, other: CountLineRow) -> CountLineRow:
+        line = applied[cell]
+        if other.seq < line.seq:
+            return msgspec.structs.replace(other, superseded=True)
+        return expecting_more(transaction, other, line.counted - line.expected)
+
+    revise_open_lines(transaction, applied, revise)
+
+
+def _check_committed(transaction: Transaction, changes: list[tuple[LevelCell, int]]) -> None:
+    """Reject a stocktake that would reduce the stock below the committed quantity, or below 0."""
+    if transaction.protocol >= ORDERS_SINCE:
+        uncommitted = [(cell, -delta) for cell, delta in changes if not cell.committed]
+        if lacking := shortages(uncommitted, lambda cell: cell.on_hand):
+            first = lacking[0]
+            values = first.requested, first.sku, first.location, first.available
+            raise OperationRejected(Reason.COUNT_OUTDATED, *values, detail=Shortages(lacking))
     short = tuple(
         ShortageRow(cell.item.sku, cell.location.name, -delta, cell.on_hand - cell.committed)
         for cell, delta in changes

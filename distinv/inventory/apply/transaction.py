@@ -9,12 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
 from distinv.config import Limits
-from distinv.inventory.protocol.commands import Metadata, Operation
+from distinv.inventory.protocol.commands import ORDERS_SINCE, Metadata, Operation
+from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Subject
 from distinv.inventory.protocol.outcomes import (
     CountRow,
@@ -68,7 +70,8 @@ class Transaction(msgspec.Struct):
     """
     subjects: list[Subject] = []
     """The affected reservations and stocktakes, in their state after each operation."""
-    changes: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
+    already_counted: tuple[tuple[str, str, int], ...] = ()
+    changes: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
     """The undo log, which is kept only if the transaction is `undoable`."""
 
     def undo(self) -> None:
@@ -76,8 +79,9 @@ class Transaction(msgspec.Struct):
         for function, arguments in reversed(self.changes):
             function(*arguments)
         self.tables.thresholds.forget_crossed()
+        self.tables.backorders.forget_touched()
 
-    def add_undo(self, function: Callable[..., None], *arguments: Any) -> None:
+    def add_undo(self, function: Callable[..., object], *arguments: Any) -> None:
         """Register a call that undoes the change that is about to be made."""
         if self.undoable:
             self.changes.append((function, arguments))
@@ -103,10 +107,13 @@ class Transaction(msgspec.Struct):
             lines = self.tables.shift_levels(shifts, self.seq, chained=kind not in NON_MOVING_KINDS)
             self.weight += len(lines)
         self.weight += 1
-        if subject is None:
+        if subject is None and item is None:
             self.effects.append((kind, about, lines, item, location))
             return
-        self.effects.append((kind, about, lines, item, location, subject))
+        rows = (item, location) if subject is None else (item, location, subject)
+        self.effects.append(
+            (kind, about, lines, *(rows if self.protocol >= ORDERS_SINCE else in_protocol_2(rows)))
+        )
         if isinstance(subject, ReservationRow | CountRow):
             self.subjects.append(subject)
             self.weight += len(subject.lines)
@@ -144,23 +151,32 @@ def check_for_sale(wanted: Collection[tuple[LevelCell, int]]) -> None:
     for cell, quantity in wanted:
         if not cell.location.sellable:
             raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
-        short |= cell.on_hand - cell.reserved - cell.committed < quantity
+        short |= cell.on_hand - cell.reserved - cell.committed - cell.waiting < quantity
     if short:
-        raise shortage_rejection(_shortages(wanted))
+        raise shortage_rejection(shortages(wanted, _AVAILABLE))
 
 
 def check_available(wanted: Collection[tuple[LevelCell, int]]) -> None:
-    """Reject the command, listing every shortage, unless all quantities are available."""
+    """Reject the command, listing every shortage, unless all quantities are free.
+
+    Unlike `check_for_sale`, this ignores backorders.
+    """
     for cell, quantity in wanted:
         if cell.on_hand - cell.reserved - cell.committed < quantity:
-            raise shortage_rejection(_shortages(wanted))
+            raise shortage_rejection(shortages(wanted, _FREE))
 
 
-def _shortages(wanted: Iterable[tuple[LevelCell, int]]) -> tuple[ShortageRow, ...]:
+_AVAILABLE, _FREE = attrgetter("available"), attrgetter("free")
+
+
+def shortages(
+    wanted: Iterable[tuple[LevelCell, int]], supply: Callable[[LevelCell], int]
+) -> tuple[ShortageRow, ...]:
+    """Return a row for each quantity that exceeds the supply at its level."""
     return tuple(
-        ShortageRow(cell.item.sku, cell.location.name, quantity, cell.available)
+        ShortageRow(cell.item.sku, cell.location.name, quantity, supply(cell))
         for cell, quantity in wanted
-        if cell.available < quantity
+        if supply(cell) < quantity
     )
 
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from zlib import crc32
 
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
-from distinv.inventory.protocol.commands import PutItem
+from distinv.inventory.protocol.commands import PutItem, PutItemWithBarcodes
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountLineRow, CurrentVersion
 from distinv.inventory.protocol.rejections import Reason
@@ -24,7 +24,7 @@ _SCALES = 256
 
 
 def converted_reorder_point(
-    transaction: Transaction, item: ItemCell, change: PutItem
+    transaction: Transaction, item: ItemCell, change: PutItem | PutItemWithBarcodes
 ) -> int | None:
     """Convert the reorder point to the new scale, rounding down. Return None if no conversion is
     needed.

@@ -18,8 +18,8 @@ from distinv.config import Limits
 from distinv.core.sessions import SessionTable
 from distinv.errors import StorageError
 from distinv.inventory.database.index_check import index_problems
-from distinv.inventory.database.replay import Replay, ReplayedLevel, Reversal, Row
-from distinv.inventory.database.schema import StoreState
+from distinv.inventory.database.replay import PartialReversal, Replay, ReplayedLevel, Reversal, Row
+from distinv.inventory.database.schema import StoreState, read_state
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     CountState,
@@ -28,14 +28,15 @@ from distinv.inventory.protocol.outcomes import (
     State,
 )
 from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.state.backorders import Backorders
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution_of
 from distinv.inventory.state.horizon import NO_HORIZON
+from distinv.inventory.state.item_rows import SELECT_ITEMS, BarcodeIndex, item_row
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import KeyIndex, LedgerIndex, ReferenceIndex
 from distinv.inventory.state.ledger_table import former_unit_key
-from distinv.inventory.state.reading import item_row
 from distinv.inventory.state.session_rows import SessionRows
-from distinv.inventory.state.tables import decode_attributes
+from distinv.inventory.state.side_tables import LastCount, decode_quantities
 from distinv.model import MAIN
 from distinv.wire.shared_limits import with_shared_limits
 
@@ -57,6 +58,7 @@ def _stock_problems(
     yield from _level_problems(database, limits)
     yield from _history_problems(database, state)
     yield from index_problems(database, state, limits)
+    yield from BarcodeIndex(database, exists=state.indexed_after is not None).problems()
     yield from _location_problems(database)
 
 
@@ -115,9 +117,8 @@ def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[
         ):
             yield f"a row of {table} contains an invalid value"
     try:
-        some = database.execute("SELECT attributes FROM items WHERE attributes <> x'80'")
-        for (attributes,) in some:
-            decode_attributes(attributes)
+        for item in database.execute(f"{SELECT_ITEMS} WHERE attributes <> x'80'"):
+            item_row(item)
         SessionTable(LIMITS, SessionRows(database).read())
         yield from _hold_problems(database)
         decode_count = msgspec.msgpack.Decoder(CountRow).decode
@@ -183,6 +184,10 @@ _INVALID_ROWS_SINCE_5 = {
     "reference_index": f"{_INVALID_ENTRIES} {ReferenceIndex.ENTRY_BYTES}"
     f" OR {_is_not_count('shard', 'last')}",
     "index_steps": f"{_is_not('blob', 'keys', 'refs')} OR {_is_not_count('step', 'seq')}",
+    "barcodes": f"{_is_not('text', 'code')} OR typeof(sku) NOT IN ('text', 'blob')",
+    "last_counts": f"{_is_not('text', 'sku', 'location')} OR {_is_not('integer', 'time_us')}"
+    f" OR {_is_not_count('seq', 'applied_seq')}",
+    "partial_reversals": f"{_is_not('blob', 'body')} OR {_is_not_count('seq', 'by_seq')}",
 }
 
 
@@ -213,18 +218,22 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
         else:
             yield from _row_problems(database, found)
     for kind, (name, table) in _TABLES.items():
+        if table in _INVALID_ROWS_SINCE_5 and state.indexed_after is None:
+            continue
         (rows,) = database.execute(f"SELECT count(*) FROM {table}").fetchone()
         if rows != replay.created[kind]:
             yield f"the store has {rows} {name}s, but the ledger creates {replay.created[kind]}"
     levels = database.execute(
         "SELECT sku, location, on_hand, reserved, committed, version, chain FROM levels"
     )
-    yield from _differences(
-        "level", replay.levels, ((row[:2], ReplayedLevel(*row[2:])) for row in levels)
-    )
-    items = database.execute(
-        "SELECT sku, name, unit, scale, attributes, discontinued, version FROM items"
-    )
+    waiting = Backorders(replay.reservations.values()).units
+    stored = ((row[:2], ReplayedLevel(*(*row[2:], waiting.get(row[:2], 0)))) for row in levels)
+    yield from _differences("level", replay.levels, stored)
+    if state.indexed_after is not None:
+        counts = database.execute("SELECT * FROM last_counts")
+        found_counts = ((row[:2], LastCount(*row[2:])) for row in counts)
+        yield from _differences("last count of", replay.last_counts, found_counts)
+    items = database.execute(SELECT_ITEMS)
     yield from _differences("item", replay.items, ((row[0], item_row(row)) for row in items))
     locations = database.execute("SELECT name, sellable, version FROM locations")
     yield from _differences(
@@ -241,6 +250,7 @@ _TABLES: dict[type[Row], tuple[str, str]] = {
     ReservationRow: ("reservation", "reservations"),
     CountRow: ("stocktake", "counts"),
     Reversal: ("reversal", "reversals"),
+    PartialReversal: ("partial reversal", "partial_reversals"),
 }
 """For each type of row, its name in messages and its table."""
 
@@ -251,6 +261,11 @@ def _row_problems(database: sqlite3.Connection, row: Row) -> Iterator[str]:
     if isinstance(row, Reversal):
         stored = database.execute(f"SELECT seq, by_seq FROM {table} WHERE seq = ?", (row.seq,))
         yield from _differences(name, {row.seq: row.by_seq}, stored)
+        return
+    if isinstance(row, PartialReversal):
+        stored = database.execute(f"SELECT body FROM {table} WHERE seq = ? AND by_seq = ?", row[:2])
+        parts = [(row.seq, decode_quantities(body)) for (body,) in stored]
+        yield from _differences(name, {row.seq: row.lines}, parts)
         return
     bodies = database.execute(f"SELECT body FROM {table} WHERE id = ?", (row.id,))
     rows = [msgspec.msgpack.decode(body, type=type(row)) for (body,) in bodies]
@@ -310,8 +325,8 @@ def _hold_problems(database: sqlite3.Connection) -> Iterator[str]:
             yield f"reservation {number} has an inconsistent id or state"
         elif state < State.FULFILLED:
             for sku, location, quantity in row.lines:
-                held = sums.setdefault((sku, location), [0, 0])
-                held[state - 1] += quantity
+                if state != State.WAITING:
+                    sums.setdefault((sku, location), [0, 0])[state - 1] += quantity
                 if quantity < 1:
                     yield f"reservation {number} has an invalid quantity of {sku!r}: {quantity}"
     rows = database.execute(
@@ -345,6 +360,7 @@ def _digest_problems(database: sqlite3.Connection, digest_sum: int) -> Iterator[
 
 def sum_of_rows(database: sqlite3.Connection) -> int:
     """Compute `StoreState.digest_sum` from the rows."""
+    has_schema_5 = read_state(database).indexed_after is not None
     tables = (
         ("item", "items"),
         ("location", "locations"),
@@ -352,6 +368,7 @@ def sum_of_rows(database: sqlite3.Connection) -> int:
         ("key", "keys"),
         ("session", "sessions"),
         *((name, name) for name in ("reservations", "counts", "thresholds", "reversals")),
+        *((name, name) for name in ("last_counts", "partial_reversals") if has_schema_5),
     )
     rows = chain.from_iterable(
         database.execute(f"SELECT '{label}', * FROM {table}") for label, table in tables

@@ -23,8 +23,10 @@ from distinv.inventory.database.opening import OpeningRows
 from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
     SIGNALS,
+    Counted,
     Effect,
     Kind,
+    PartlyReversed,
     Record,
     Reversed,
     decode_effects,
@@ -41,18 +43,20 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import FIRST_SEQ, LAST_SEQ, LedgerReader
+from distinv.inventory.state.side_tables import LastCount, Quantities
 
 Key = tuple[str, str]
 
 
 class ReplayedLevel(msgspec.Struct, array_like=True):
-    """The non-key columns of a level's row, in table order."""
+    """The non-key columns of a level's row, in table order, followed by its waiting units."""
 
     on_hand: int = 0
     reserved: int = 0
     committed: int = 0
     version: int = 0
     chain: int = 0
+    waiting: int = 0
 
 
 class Reversal(NamedTuple):
@@ -60,7 +64,13 @@ class Reversal(NamedTuple):
     by_seq: int
 
 
-Row: TypeAlias = ReservationRow | CountRow | Reversal
+class PartialReversal(NamedTuple):
+    seq: int
+    by_seq: int
+    lines: Quantities
+
+
+Row: TypeAlias = ReservationRow | CountRow | Reversal | PartialReversal
 
 
 @define
@@ -81,6 +91,7 @@ class Replay:
     """Reservations up to this id may have been finished before the remaining history begins."""
     thresholds: MutableMapping[str, int] = Factory(dict)
     """Reorder points by SKU."""
+    last_counts: MutableMapping[Key, LastCount] = Factory(dict)
     former_units: list[tuple[ItemRow, int]] = Factory(list)
     """Records each time an item was deleted or changed its unit or scale, as (old row, seq)."""
 
@@ -102,6 +113,7 @@ class Replay:
             last_ids=stored.last_ids,
             archived_ids=horizon.last_reservation,
             thresholds=dict(stored.thresholds),
+            last_counts=dict(stored.last_counts),
         )
 
     def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str | Row]:
@@ -125,12 +137,18 @@ class Replay:
 
     def add(self, record: Record) -> Iterator[str | Row]:
         """Replay one record. Yields its inconsistencies, and the rows that it finishes."""
+        parts: dict[int, Quantities] = {}
         for effect in record.effects:
+            if isinstance(effect.subject, PartlyReversed):
+                parts[effect.subject.seq] = effect.subject.lines
             if self._repeats_archived(effect):
                 continue
             yield from self._add(record, effect)
             if effect.subject is not None and (row := self._take_final(record, effect)):
                 yield row
+        for seq, lines in parts.items():
+            self.created[PartialReversal] += 1
+            yield PartialReversal(seq, record.seq, lines)
 
     def _repeats_archived(self, effect: Effect) -> bool:
         """Return whether the effect releases a reservation that may already have been removed."""
@@ -164,12 +182,12 @@ class Replay:
             level.on_hand += line.delta
             level.version = record.seq
             moved += line.delta
-            found = line.on_hand, line.reserved, line.committed
-            expected = level.on_hand, level.reserved, level.committed
+            found = line.on_hand, line.reserved, line.committed, line.waiting
+            expected = level.on_hand, level.reserved, level.committed, level.waiting
             if found != expected:
                 yield (
-                    f"{_name(key)} should have {expected} (on hand, reserved, committed), not "
-                    f"{found}"
+                    f"{_name(key)} should have {expected} (on hand, reserved, committed, "
+                    f"waiting), not {found}"
                 )
             if effect.kind in NON_MOVING_KINDS:
                 if line.delta:
@@ -185,7 +203,7 @@ class Replay:
         """Check that each reservation and stocktake is created once, before any other use."""
         row = effect.subject
         if isinstance(row, ReservationRow):
-            what, creates = "reservation", effect.kind == Kind.RESERVE
+            what, creates = "reservation", effect.kind in (Kind.RESERVE, Kind.BACKORDER)
         elif isinstance(row, CountRow):
             what, creates = "stocktake", effect.kind == Kind.OPEN_COUNT
         else:
@@ -220,7 +238,15 @@ class Replay:
                 self._add_reserved(row, 1)
                 self.reservations[row.id] = row
             case CountRow() as row:
-                self._count(effect.kind, row)
+                self._count(record, effect.kind, row)
+            case Counted(time_us=time_us):
+                for line in effect.lines:
+                    self._counted((line.sku, line.location), record.seq, time_us, record.seq)
+            case Reversed(seq=seq) | PartlyReversed(seq=seq):
+                for line in effect.lines:
+                    last = self.last_counts.get((line.sku, line.location))
+                    if last is not None and last.applied_seq == seq:
+                        del self.last_counts[line.sku, line.location]
             case ThresholdRow(sku=sku, reorder_point=point) if effect.kind not in SIGNALS:
                 self.thresholds.pop(sku, None)
                 if point >= 0:
@@ -233,14 +259,28 @@ class Replay:
             level = self.levels.setdefault((sku, location), ReplayedLevel())
             if row.state == State.HELD:
                 level.reserved += times * quantity
-            else:
+            elif row.state == State.COMMITTED:
                 level.committed += times * quantity
+            else:
+                level.waiting += times * quantity
 
-    def _count(self, kind: int, row: CountRow) -> None:
+    def _counted(self, key: Key, seq: int, time_us: int, applied_seq: int) -> None:
+        before = self.last_counts.get(key)
+        time_us = time_us if before is None else max(time_us, before.time_us)
+        self.last_counts[key] = LastCount(seq, time_us, applied_seq)
+
+    def _count(self, record: Record, kind: int, row: CountRow) -> None:
         before = self.counts.get(row.id, row)
         lines: dict[str, CountLineRow] = {line.sku: line for line in before.lines}
-        if kind == Kind.RECORD_COUNT:
+        if kind in (Kind.RECORD_COUNT, Kind.REVISE_COUNT):
             lines |= {line.sku: line for line in row.lines}
+        elif kind == Kind.REMOVE_FROM_COUNT:
+            for line in row.lines:
+                lines.pop(line.sku, None)
+        elif kind == Kind.APPLY_COUNT:
+            for line in before.lines:
+                if line.seq and not line.superseded:
+                    self._counted((line.sku, row.location), line.seq, line.time_us, record.seq)
         together = tuple(lines[sku] for sku in sorted(lines))
         self.counts[row.id] = msgspec.structs.replace(row, lines=together)
 
@@ -271,6 +311,7 @@ _OPENING_TYPES: dict[str, tuple[Any, type]] = {
     "reservations": (int, ReservationRow),
     "counts": (int, CountRow),
     "thresholds": (str, int),
+    "last_counts": (Key, LastCount),
 }
 """The fields of `Replay` that the opening balances consist of, with their key and value types."""
 

@@ -30,7 +30,7 @@ SCHEMA_VERSION = 5
 - 2: The state row includes the voters.
 - 3: Adds reservations, stocktakes, thresholds and reversals.
 - 4: Same tables, with rejections that earlier releases cannot read (`outcomes.CodedRejection`).
-- 5: Adds ledger blocks and hash indexes, and is written under protocol 3.
+- 5: Adds ledger blocks, indexes, last counts and partial reversals. Protocol 3 writes it.
 """
 TABLES_VERSION = 3
 """Schema version of a store that has not applied any `ClusterSettings` entry yet.
@@ -102,6 +102,17 @@ _TABLES_SINCE_5 = (
     """CREATE TABLE index_steps (
     step INTEGER PRIMARY KEY, seq INTEGER NOT NULL, keys BLOB NOT NULL, refs BLOB NOT NULL
 )""",
+    """CREATE TABLE last_counts (
+    sku TEXT NOT NULL, location TEXT NOT NULL, seq INTEGER NOT NULL, time_us INTEGER NOT NULL,
+    applied_seq INTEGER NOT NULL, PRIMARY KEY (sku, location)
+) WITHOUT ROWID""",
+    """CREATE TABLE partial_reversals (
+    seq INTEGER NOT NULL, by_seq INTEGER NOT NULL, body BLOB NOT NULL, PRIMARY KEY (seq, by_seq)
+) WITHOUT ROWID""",
+    """CREATE TABLE barcodes (
+    code TEXT NOT NULL, sku TEXT NOT NULL, PRIMARY KEY (code, sku)
+) WITHOUT ROWID""",
+    "CREATE INDEX barcodes_by_sku ON barcodes (sku)",
 )
 INDEXES_SINCE = 3
 """First protocol version with these tables. Earlier releases reject a snapshot that has them."""

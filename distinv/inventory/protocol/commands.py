@@ -17,6 +17,7 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
+from distinv.inventory.protocol.barcodes import BARCODES_MAX
 from distinv.inventory.protocol.declarations import OPERATION_SINCE as OPERATION_SINCE
 from distinv.inventory.protocol.declarations import (
     Across,
@@ -55,16 +56,30 @@ class LineRow(ArrayStruct, frozen=True):
     """Location of this line, or None to use the operation's location."""
 
 
+class NeverLate(ArrayStruct, frozen=True):
+    """The time of a movement that must change the stock even if a count has followed it."""
+
+    occurred_at_us: int | None
+
+
 class Metadata(ArrayStruct, frozen=True):
     """Caller-supplied details that are recorded in the ledger with an operation."""
 
     reason: str = ""
     reference: str = ""
     note: str = ""
-    occurred_at_us: int | None = None
+    occurred: int | NeverLate | None = None
+    """Time of the event. `NeverLate` needs protocol 3."""
+
+    @property
+    def occurred_at_us(self) -> int | None:
+        at = self.occurred
+        return at.occurred_at_us if isinstance(at, NeverLate) else at
 
 
 NO_METADATA = Metadata()
+ORDERS_SINCE = 3
+"""The protocol version that introduced order changes, returns, and the rules for late movements."""
 
 
 class Kind(IntEnum):
@@ -101,6 +116,15 @@ class Kind(IntEnum):
     KEY = 25
     """Records the idempotency key of the command."""
     ARCHIVE = 26
+    AMEND = 27
+    BACKORDER = 28
+    BACKORDER_READY = 29
+    """Signals that the goods for a waiting reservation are there."""
+    ALREADY_COUNTED = 30
+    """Cancels a late movement that a physical count already contains; see `apply.late`."""
+    REVISE_COUNT = 31
+    """Changes lines of an open stocktake as a side effect of another operation."""
+    REMOVE_FROM_COUNT = 32
 
 
 # --- operations -------------------------------------------------------------------------------
@@ -530,6 +554,230 @@ class Archive(BaseOperation, frozen=True, tag=22):
 
 _STEP_MAX = 10_000
 
+
+class Sourcing(ArrayStruct, frozen=True):
+    """The rules for choosing the locations from which an order is taken."""
+
+    locations: tuple[str, ...] | None
+    """Candidates in order of preference, or None to use the operation's location."""
+    split: bool
+    keep: int
+    """Number of available units to leave at each level."""
+
+    def check(self, lines: tuple[LineRow, ...], location: str, limits: Limits) -> None:
+        _check_lines(lines, limits, check_quantity)
+        check_location(location, limits)
+        check_level(self.keep, limits)
+        if self.locations is None:
+            return
+        if not self.locations or location != MAIN:
+            raise error_of(Reason.LOCATIONS)
+        if len(lines) * len(self.locations) > (most := 4 * limits.lines_per_command):
+            raise error_of(Reason.TOO_MANY_CHOICES, most)
+        for name in self.locations:
+            check_location(name, limits)
+
+    def touches(self, lines: tuple[LineRow, ...], location: str) -> Sequence[Target]:
+        if self.locations is None:
+            return _stock_of(lines, location, -1)
+        return [
+            Stock(line.sku, name)
+            for line in lines
+            for name in ((line.location,) if line.location else self.locations)
+        ]
+
+
+@operation(since=3, right="sell", kind=Kind.SHIP, reason="other", across=Across.REJECTED)
+class ShipFrom(BaseOperation, frozen=True, tag=23):
+    """`Ship`, with a choice of locations or a safety stock."""
+
+    lines: tuple[LineRow, ...]
+    location: str
+    sourcing: Sourcing
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        self.sourcing.check(self.lines, self.location, limits)
+
+    def touches(self) -> Sequence[Target]:
+        return self.sourcing.touches(self.lines, self.location)
+
+
+@operation(since=3, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED)
+class ReserveFrom(BaseOperation, frozen=True, tag=24):
+    """`Reserve`, with a choice of locations, a safety stock or an immediate commit."""
+
+    lines: tuple[LineRow, ...]
+    location: str
+    sourcing: Sourcing
+    ttl_us: int | None
+    """Time until the reservation expires, or None to commit it at once."""
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        self.sourcing.check(self.lines, self.location, limits)
+        if self.ttl_us is not None:
+            _check_ttl(self.ttl_us, limits)
+
+    def touches(self) -> Sequence[Target]:
+        return self.sourcing.touches(self.lines, self.location)
+
+
+@operation(since=3, right="sell", kind=Kind.AMEND, reason=None, across=Across.REJECTED)
+class Amend(BaseOperation, frozen=True, tag=25):
+    """Replace the open lines of a reservation. Lines with a quantity of 0 are dropped."""
+
+    reservation: int
+    lines: tuple[LineRow, ...]
+    if_version: int | None = None
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
+        if not any(line.quantity != 0 for line in self.lines):
+            raise error_of(Reason.NOTHING_STAYS_OPEN)
+        _check_lines(self.lines, limits, _check_quantity_or_zero)
+        if self.if_version is not None:
+            check_version(self.if_version)
+
+    def touches(self) -> Sequence[Target]:
+        named = [Stock(line.sku, line.location) for line in self.lines if line.location]
+        others = [ItemEntry(line.sku) for line in self.lines if not line.location]
+        return [OfReservation(self.reservation), *named, *others]
+
+
+@operation(since=3, right="sell", kind=Kind.FULFILL, reason="sold", across=Across.REJECTED)
+class FulfillLines(BaseOperation, frozen=True, tag=26):
+    """Ship a part of a reservation."""
+
+    reservation: int
+    lines: tuple[LineRow, ...]
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
+        _check_lines(self.lines, limits, check_quantity)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfReservation(self.reservation)]
+
+
+@operation(since=3, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED)
+class ReleaseLines(BaseOperation, frozen=True, tag=27):
+    """Release a part of a reservation."""
+
+    reservation: int
+    lines: tuple[LineRow, ...]
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
+        _check_lines(self.lines, limits, check_quantity)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfReservation(self.reservation)]
+
+
+@operation(since=3, right="sell", kind=Kind.BACKORDER, reason=None, across=Across.REJECTED)
+class Backorder(BaseOperation, frozen=True, tag=28):
+    """Create a reservation that waits for its goods."""
+
+    lines: tuple[LineRow, ...]
+    location: str
+    at_most: int | None = None
+    """Maximum number of units that may wait for each level, including those of this order."""
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        _check_lines(self.lines, limits, check_quantity)
+        check_location(self.location, limits)
+        if self.at_most is not None:
+            check_level(self.at_most, limits)
+
+    def touches(self) -> Sequence[Target]:
+        return _stock_of(self.lines, self.location, 0)
+
+
+@operation(since=3, right="count", kind=Kind.REVERSE, reason="correction", across=Across.REJECTED)
+class ReverseLines(BaseOperation, frozen=True, tag=29):
+    """Undo a part of the command at `seq`, or all that remains of it if there are no lines."""
+
+    seq: int
+    lines: tuple[LineRow, ...]
+    destination: str | None = None
+    """Location that receives the goods of a sale, or None for the locations that they left."""
+    restock: bool = True
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.SEQ_NUMBER, self.seq)
+        if self.lines:
+            _check_lines(self.lines, limits, check_quantity)
+        if self.destination is not None:
+            check_location(self.destination, limits)
+            if not self.restock:
+                raise error_of(Reason.LOCATION_WITHOUT_RESTOCK)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfCommand(self.seq, self.destination)]
+
+
+@operation(since=3, right="count", kind=Kind.RECORD_COUNT, reason=None, across=Across.REJECTED)
+class AddToCount(BaseOperation, frozen=True, tag=30):
+    """`RecordCount`, but adding to the quantities that were already recorded."""
+
+    count: int
+    lines: tuple[LineRow, ...]
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        RecordCount(self.count, self.lines).check(limits)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
+@operation(since=3, right="count", kind=Kind.REMOVE_FROM_COUNT, reason=None, across=Across.REJECTED)
+class RemoveFromCount(BaseOperation, frozen=True, tag=31):
+    count: int
+    skus: tuple[str, ...]
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.COUNT_NUMBER, self.count)
+        _check_lines(tuple([LineRow(sku, 1) for sku in self.skus]), limits, check_quantity)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
+@operation(since=3, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
+class PutItemWithBarcodes(BaseOperation, frozen=True, tag=32):
+    """`PutItem`, which also replaces the item's barcodes."""
+
+    sku: str
+    name: str | None
+    unit: str | None
+    scale: int | None
+    attributes: dict[str, AttributeValue] | None
+    discontinued: bool | None
+    if_version: int | None
+    barcodes: tuple[str, ...]
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        PutItem(*msgspec.structs.astuple(self)[:-2]).check(limits)
+        if len(self.barcodes) > BARCODES_MAX:
+            raise error_of(Reason.TOO_MANY_BARCODES, BARCODES_MAX)
+        for code in self.barcodes:
+            check_field(Reason.BARCODE_TEXT, code, limits.sku_chars)
+            if not code.strip():
+                raise error_of(Reason.EMPTY_BARCODE)
+
+    def touches(self) -> Sequence[Target]:
+        return [ItemEntry(self.sku, may_create=True)]
+
+
 require_all(BaseOperation.__subclasses__(), OPERATION_SINCE, "declare it with @operation(...)")
 
 if TYPE_CHECKING:
@@ -553,6 +801,8 @@ class Command(ArrayStruct, frozen=True):
         newest = 1
         for each in self.operations:
             since = OPERATION_SINCE[type(each)]
+            if type(each.about.occurred) is NeverLate:
+                since = max(since, ORDERS_SINCE)
             if since > newest:
                 newest = since
         return newest
@@ -689,8 +939,7 @@ def check_metadata(about: Metadata, limits: Limits = LIMITS) -> None:
         check_field(Reason.REFERENCE_TEXT, about.reference, limits.reference_chars)
     if about.note:
         check_field(Reason.NOTE_TEXT, about.note, limits.note_chars)
-    at = about.occurred_at_us
-    if at is not None and not -(2**63) <= at < 2**63:
+    if about.occurred is not None and not -(2**63) <= (about.occurred_at_us or 0) < 2**63:
         raise error_of(Reason.OCCURRED_AT)
 
 
@@ -722,6 +971,11 @@ def _check_lines(
             if with_location is not None:
                 raise error_of(with_location)
             check_location(line.location, limits)
+
+
+def _check_quantity_or_zero(quantity: int, limits: Limits) -> None:
+    if type(quantity) is not int or quantity != 0:
+        check_quantity(quantity, limits)
 
 
 def _check_attributes(attributes: dict[str, AttributeValue], limits: Limits) -> None:

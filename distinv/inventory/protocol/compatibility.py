@@ -11,13 +11,10 @@ translates the data and removes any newer fields.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
-from functools import cache, reduce
-from operator import or_
-from types import GenericAlias, NoneType, UnionType
-from typing import Any, get_args, get_origin
+from typing import Any
 
 import msgspec
-from msgspec.structs import fields, replace
+from msgspec.structs import astuple, replace
 
 from distinv.errors import StorageError, VersionMismatch
 from distinv.inventory.protocol import history, outcomes, queries
@@ -81,6 +78,8 @@ def _substitute_kind(effect: Effect) -> Kind | None:
     """Return the closest protocol 1 equivalent of a newer effect kind, or None if there is none."""
     if any(line.delta for line in effect.lines):
         return Kind.ADJUST
+    if effect.kind in (Kind.REVISE_COUNT, Kind.REMOVE_FROM_COUNT):
+        return None  # As `RECORD_COUNT`, these would report lines that nobody has counted.
     match effect.subject:
         case ReservationRow(state=state) if state in _KIND_BY_STATE:
             return _KIND_BY_STATE[state]
@@ -152,91 +151,81 @@ PROTOCOL_2_FIELDS: dict[type, int] = {
 """Field count of every struct that protocol 2 clients can decode. Never change this table."""
 
 
+_result_decoder = msgspec.msgpack.Decoder(queries.QueryResult)
+
+
 def outcome_for_protocol_2(data: bytes) -> bytes:
     """Re-encode an outcome for protocol 2.
 
     A rejection is sent with its message, because the client may not know its reason code.
     """
-    return data and _convert(_encode(outcomes.decode_outcome(data)), outcomes.Outcome)
+    return data and _encode(in_protocol_2(outcomes.decode_outcome(data)))
 
 
 def query_result_for_protocol_2(data: bytes) -> bytes:
     """Re-encode a query result for protocol 2."""
-    return _convert(data, queries.QueryResult)
+    return _encode(in_protocol_2(decode_tolerantly(_result_decoder, data)))
 
 
-def _body_for_protocol_2(row: HistoryRow) -> bytes:
+def in_protocol_2(value: Any) -> Any:
+    """Return plain data that encodes like the protocol 2 form of a value.
+
+    Newer fields are removed from structs, and newer structs are replaced with None. The store also
+    uses this form until the cluster has switched to protocol 3.
+    """
+    kind = type(value)
+    if kind is tuple:
+        return [in_protocol_2(each) for each in value]
+    if not isinstance(value, msgspec.Struct):
+        return value
+    if kind not in PROTOCOL_2_FIELDS:
+        return None
+    if kind in _ADAPT:
+        value = _ADAPT[kind](value)
+    fields = in_protocol_2(astuple(value)[: PROTOCOL_2_FIELDS[kind]])
+    tag = kind.__struct_config__.tag
+    return fields if tag is None else [tag, *fields]
+
+
+def _adapt_level(row: outcomes.LevelRow | history.LineEffect) -> Any:
+    """Show the units that backorders claim as reserved, so that the client does not offer them."""
+    if not row.waiting:
+        return row
+    return replace(row, reserved=min(row.reserved + row.waiting, row.on_hand - row.committed))
+
+
+def _adapt_reservation(row: ReservationRow) -> ReservationRow:
+    if row.state not in _KIND_BY_STATE:
+        return replace(row, state=State.HELD, lines=())
+    return replace(row, lines=row.lines or row.fulfilled) if row.state == State.FULFILLED else row
+
+
+def _adapt_count(row: CountRow) -> CountRow:
+    return row if row.state in _KIND_BY_COUNT_STATE else replace(row, state=CountState.OPEN)
+
+
+def _adapt_rejection(rejection: outcomes.TextRejection) -> outcomes.TextRejection:
+    known = getattr(rejection.detail, "state", State.HELD) in _KIND_BY_STATE
+    return rejection if known else replace(rejection, detail=None)
+
+
+def _adapt_history_row(row: HistoryRow) -> HistoryRow:
     try:
         effects = history.decode_effects(row.seq, row.body)
     except StorageError:
         # Let the client report the damage, because a query must not stop the server.
-        return row.body
-    return _convert(_encode(_in_known_kinds(effects, _PROTOCOL_2_KINDS)), tuple[Effect, ...])
+        return row
+    return replace(row, body=_encode(in_protocol_2(_in_known_kinds(effects, _PROTOCOL_2_KINDS))))
 
 
-def _convert(data: bytes, annotation: Any) -> bytes:
-    """Drop newer fields by decoding into the protocol 2 structs and encoding them again."""
-    return _encode(decode_tolerantly(_protocol_2_decoder(annotation), data))
-
-
-@cache
-def _protocol_2_decoder(annotation: Any) -> msgspec.msgpack.Decoder[Any]:
-    return msgspec.msgpack.Decoder(_protocol_2_type(annotation))
-
-
-@cache
-def _protocol_2_type(annotation: Any) -> Any:
-    """Return the protocol 2 form of a type.
-
-    Newer fields are removed from structs, and newer structs are replaced with None.
-    """
-    if isinstance(annotation, UnionType):
-        return reduce(or_, map(_protocol_2_type, get_args(annotation)))
-    if get_origin(annotation) is tuple:
-        return GenericAlias(tuple, tuple(map(_protocol_2_type, get_args(annotation))))
-    if annotation not in PROTOCOL_2_FIELDS:
-        return NoneType if isinstance(annotation, type(msgspec.Struct)) else annotation
-    return msgspec.defstruct(
-        annotation.__name__,
-        [
-            (field.name, _protocol_2_type(field.type), field.default)
-            for field in fields(annotation)[: PROTOCOL_2_FIELDS[annotation]]
-        ],
-        namespace={"__post_init__": _ADAPT[annotation]} if annotation in _ADAPT else None,
-        array_like=True,
-        tag=annotation.__struct_config__.tag,
-        gc=False,  # Otherwise msgspec 0.18 crashes when `__post_init__` assigns a field.
-    )
-
-
-def _adapt_reservation(row: Any) -> None:
-    if row.state not in _KIND_BY_STATE:
-        row.state, row.lines = State.HELD, ()
-
-
-def _adapt_count(row: Any) -> None:
-    if row.state not in _KIND_BY_COUNT_STATE:
-        row.state = CountState.OPEN
-
-
-def _adapt_rejection(rejection: Any) -> None:
-    if getattr(rejection.detail, "state", State.HELD) not in _KIND_BY_STATE:
-        rejection.detail = None
-
-
-def _adapt_history_row(row: Any) -> None:
-    row.body = _body_for_protocol_2(row)
-
-
-def _adapt_resolved(resolved: Any) -> None:
-    resolved.outcome = outcome_for_protocol_2(resolved.outcome)
-
-
-_ADAPT: dict[type, Callable[[Any], None]] = {
+_ADAPT: dict[type, Callable[[Any], Any]] = {
+    Metadata: lambda about: replace(about, occurred=about.occurred_at_us),
+    outcomes.LevelRow: _adapt_level,
+    history.LineEffect: _adapt_level,
     ReservationRow: _adapt_reservation,
     CountRow: _adapt_count,
     outcomes.TextRejection: _adapt_rejection,
     HistoryRow: _adapt_history_row,
-    queries.Resolved: _adapt_resolved,
+    queries.Resolved: lambda found: replace(found, outcome=outcome_for_protocol_2(found.outcome)),
 }
-"""Hooks that adjust a protocol 2 struct right after it is decoded."""
+"""Functions that express a struct's newer fields and values in its protocol 2 fields."""

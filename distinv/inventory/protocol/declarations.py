@@ -76,6 +76,8 @@ class OfCommand(msgspec.Struct, frozen=True):
     """Target that covers the stock moved by the command at `seq`."""
 
     seq: int
+    location: str | None = None
+    """If set, the stock of that command's SKUs changes only at this location."""
 
 
 Target: TypeAlias = (

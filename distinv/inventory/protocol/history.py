@@ -35,7 +35,9 @@ SIGNALS = (Kind.LOW_STOCK, Kind.OUT_OF_STOCK, Kind.BACK_IN_STOCK)
 KIND_NAMES: dict[int, str] = {kind.value: kind.name.lower() for kind in Kind}
 DEFAULT_REASONS: dict[int, str] = {
     each.kind.value: each.reason for each in OPERATION_SINCE if each.reason is not None
-}
+} | {Kind.ALREADY_COUNTED.value: "count"}
+SIDE_EFFECTS = (Kind.ALREADY_COUNTED, Kind.REVISE_COUNT)
+"""Effect kinds that accompany an operation, and do not affect the kind of its command."""
 NON_MOVING_KINDS = frozenset(kind for kind in Kind if kind not in DEFAULT_REASONS)
 """Effect kinds that never change `on_hand`.
 
@@ -56,6 +58,12 @@ class LineEffect(ArrayStruct, frozen=True):
     committed: int
     previous: int
     """Seq of the level's previous ledger line, or 0 if this is the first."""
+    waiting: int = 0
+    previous_version: int = 0
+    """The level's version before this line, or 0 if that equals `previous`.
+
+    Following these links also visits the lines of reservations. Protocol 3 added them.
+    """
 
 
 class KeyUse(ArrayStruct, frozen=True, tag=4):
@@ -68,7 +76,21 @@ class Reversed(ArrayStruct, frozen=True, tag=5):
     seq: int
 
 
-Subject: TypeAlias = ReservationRow | CountRow | ThresholdRow | KeyUse | Reversed
+class PartlyReversed(ArrayStruct, frozen=True, tag=6):
+    seq: int
+    lines: tuple[tuple[str, str, int], ...]
+    """All units of that command that have been reversed so far, as (sku, location, quantity)."""
+
+
+class Counted(ArrayStruct, frozen=True, tag=7):
+    """Marks a `SET_ON_HAND` effect as a physical count."""
+
+    time_us: int
+
+
+Subject: TypeAlias = (
+    ReservationRow | CountRow | ThresholdRow | KeyUse | Reversed | PartlyReversed | Counted
+)
 
 
 class Effect(ArrayStruct, frozen=True):
@@ -123,7 +145,13 @@ def replayed_outcome(record: Record) -> Accepted:
     for effect in record.effects:
         for line in effect.lines:
             levels[line.sku, line.location] = LevelRow(
-                line.sku, line.location, line.on_hand, line.reserved, line.committed, record.seq
+                line.sku,
+                line.location,
+                line.on_hand,
+                line.reserved,
+                line.committed,
+                record.seq,
+                line.waiting,
             )
     put = [effect for effect in record.effects if effect.kind in _PUTS]
     accepted = Accepted(
@@ -133,12 +161,24 @@ def replayed_outcome(record: Record) -> Accepted:
         tuple(effect.item for effect in put if effect.item is not None),
         tuple(effect.location for effect in put if effect.location is not None),
         replayed=True,
+        already_counted=tuple(
+            (line.sku, line.location, -line.delta)
+            for effect in record.effects
+            if effect.kind == Kind.ALREADY_COUNTED
+            for line in effect.lines
+        ),
     )
     subjects = [effect.subject for effect in record.effects if effect.subject is not None]
     return with_subjects(accepted, subjects)
 
 
 _PUTS = (Kind.PUT_ITEM.value, Kind.PUT_LOCATION.value)
+
+
+def is_sale(record: Record) -> bool:
+    """Return whether a command moved stock, and only by shipping it."""
+    kinds = {effect.kind for effect in record.effects if effect.kind not in NON_MOVING_KINDS}
+    return bool(kinds) and kinds <= {Kind.SHIP, Kind.FULFILL, Kind.ALREADY_COUNTED}
 
 
 def fingerprint(record: Record) -> int:

@@ -25,6 +25,7 @@ class LevelRow(ArrayStruct, frozen=True):
     reserved: int
     committed: int
     version: int
+    waiting: int = 0
 
 
 class ItemRow(ArrayStruct, frozen=True):
@@ -35,6 +36,7 @@ class ItemRow(ArrayStruct, frozen=True):
     attributes: dict[str, AttributeValue]
     discontinued: bool
     version: int
+    barcodes: tuple[str, ...] = ()
 
 
 class LocationRow(ArrayStruct, frozen=True):
@@ -44,8 +46,10 @@ class LocationRow(ArrayStruct, frozen=True):
 
 
 class State(IntEnum):
-    """State of a reservation. The numbers are stored on disk, so only append new ones."""
+    """State of a reservation. The numbers are stored on disk, so never change them."""
 
+    WAITING = 0
+    """The states of an open reservation are those before `FULFILLED`."""
     HELD = 1
     COMMITTED = 2
     FULFILLED = 3
@@ -66,13 +70,20 @@ class ReservationRow(ArrayStruct, frozen=True, tag=1, gc=False):
     state: int
     """A `State` value."""
     lines: tuple[tuple[str, str, int], ...]
-    """Reserved lines as (sku, location, quantity), with one line per level."""
+    """Open lines as (sku, location, quantity), with one line per level.
+
+    A reservation that ends as a whole, without an earlier partial shipment, keeps its lines.
+    """
     deadline_us: int
     """Expiry time while the reservation is held, and 0 afterwards."""
     created_us: int
     reference: str
     actor: str
     version: int
+    fulfilled: tuple[tuple[str, str, int], ...] = ()
+    """The lines that were shipped in parts. It stays empty if all `lines` are shipped at once."""
+    at_most: int | None = None
+    """The cap of a backorder, which also applies when it is amended."""
 
 
 class CountLineRow(ArrayStruct, frozen=True):
@@ -85,6 +96,11 @@ class CountLineRow(ArrayStruct, frozen=True):
     Protocol 3 added the checksum. A separate field would have broken older clients. See
     `apply.units`.
     """
+    seq: int = 0
+    """Seq of the command that recorded the line, or 0 if that was before protocol 3."""
+    time_us: int = 0
+    """Time of the physical count."""
+    superseded: bool = False
 
 
 class CountRow(ArrayStruct, frozen=True, tag=2, gc=False):
@@ -93,7 +109,10 @@ class CountRow(ArrayStruct, frozen=True, tag=2, gc=False):
     state: int
     """A `CountState` value."""
     lines: tuple[CountLineRow, ...]
-    """All lines of the stocktake, or only the lines that one command recorded."""
+    """All lines of the stocktake. In the ledger, only the lines that the effect concerns.
+
+    For `APPLY_COUNT`, these are the superseded lines.
+    """
     created_us: int
     reference: str
     version: int
@@ -160,6 +179,8 @@ class Accepted(ArrayStruct, frozen=True, tag=1):
     replayed: bool = False
     reservations: tuple[ReservationRow, ...] = ()
     counts: tuple[CountRow, ...] = ()
+    already_counted: tuple[tuple[str, str, int], ...] = ()
+    """The movements that a physical count already contained, as (sku, location, delta)."""
 
 
 class TextRejection(ArrayStruct, frozen=True, tag=2):

@@ -37,6 +37,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.protocol.rules import (
     LIMITS,
+    check_level,
     check_location,
     check_number,
     check_sku,
@@ -253,6 +254,43 @@ class UnknownNamesQuery(BaseQuery, frozen=True, tag=14):
             check_sku(sku, limits)
         for name in self.locations:
             check_location(name, limits)
+
+
+@query(right="read", routing=QueryRouting.BY_SKU)
+class SurplusQuery(BaseQuery, frozen=True, tag=15):
+    """`AvailableQuery`, leaving `keep` units at each level."""
+
+    sku: str
+    locations: tuple[str, ...] | None
+    keep: int
+
+    def check(self, limits: Limits) -> None:
+        AvailableQuery(self.sku, self.locations).check(limits)
+        check_level(self.keep, limits)
+
+
+@query(right="read", routing=QueryRouting.REJECTED)
+class UncountedQuery(BaseQuery, frozen=True, tag=16):
+    """List the levels with stock at a stocktake's location that have no line in it."""
+
+    count: int
+    prefix: str
+    after: tuple[str, str] | None
+    limit: int
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.COUNT_NUMBER, self.count)
+        LevelListQuery(self.prefix, None, None, self.after, self.limit).check(limits)
+
+
+@query(right="read", routing=QueryRouting.MERGED)
+class BarcodeQuery(BaseQuery, frozen=True, tag=17):
+    """List the items that have a barcode, ordered by SKU. Only the first page is returned."""
+
+    code: str
+
+    def check(self, limits: Limits) -> None:
+        check_text("A barcode", self.code, limits.sku_chars)
 
 
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")

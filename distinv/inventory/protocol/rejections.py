@@ -23,6 +23,7 @@ from distinv.errors import (
     ItemDiscontinued,
     ItemNotEmpty,
     NotFound,
+    QuantityExceeded,
     Rejected,
     ReservationClosed,
     ReservationExpired,
@@ -129,6 +130,21 @@ class Reason(IntEnum):
     SEQ_ARCHIVED = 77
     RESERVATION_ARCHIVED = 78
     COUNT_ARCHIVED = 79
+    LOCATIONS = 80
+    TOO_MANY_CHOICES = 81
+    NOTHING_STAYS_OPEN = 82
+    LOCATION_WITHOUT_RESTOCK = 83
+    RESERVATION_VERSION = 84
+    NOT_OPEN = 85
+    NOT_RETURNABLE = 86
+    NOT_A_SALE = 87
+    WAITING_FULL = 88
+    HAS_BACKORDERS = 89
+    COUNT_OUTDATED = 90
+    NOT_COUNTED = 91
+    BARCODE_TEXT = 92
+    EMPTY_BARCODE = 93
+    TOO_MANY_BARCODES = 94
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -284,6 +300,49 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         UnknownCount,
         "There is no stocktake {}. Those finished by seq {} were archived; the others remain.",
     ),
+    Reason.LOCATIONS: (
+        InvalidRequest,
+        "locations must list at least one location, and cannot be combined with location.",
+    ),
+    Reason.TOO_MANY_CHOICES: (
+        TooManyLines,
+        "The number of lines times the number of locations must not exceed {}.",
+    ),
+    Reason.NOTHING_STAYS_OPEN: (
+        InvalidRequest,
+        "At least one unit must stay open. Use release to cancel the whole reservation.",
+    ),
+    Reason.LOCATION_WITHOUT_RESTOCK: (
+        InvalidRequest,
+        "Goods that are not restocked go to no location. Pass either location or restock=False.",
+    ),
+    Reason.RESERVATION_VERSION: (StaleVersion, "Reservation {} has version {}, not {}."),
+    Reason.NOT_OPEN: (QuantityExceeded, "Reservation {} has fewer units open than requested."),
+    Reason.NOT_RETURNABLE: (QuantityExceeded, "Seq {} has fewer units left to reverse."),
+    Reason.NOT_A_SALE: (
+        InvalidRequest,
+        "Seq {} is not a sale, so it cannot be reversed with location or restock=False.",
+    ),
+    Reason.WAITING_FULL: (
+        InsufficientStock,
+        "{} of {!r} wanted at {!r}, but only {} more may be backordered.",
+    ),
+    Reason.HAS_BACKORDERS: (
+        ItemNotEmpty,
+        "Backorders are waiting for {!r}. Release or amend them first.",
+    ),
+    Reason.COUNT_OUTDATED: (
+        InsufficientStock,
+        "The stocktake would remove {} of {!r} at {!r}, but only {} are on hand, because more has "
+        "left since the count than was counted. Count it again, or remove its line.",
+    ),
+    Reason.NOT_COUNTED: (NotFound, "Stocktake {} has no line for {!r}."),
+    Reason.BARCODE_TEXT: (
+        InvalidRequest,
+        "A barcode must be a string of at most {} characters, not {}.",
+    ),
+    Reason.EMPTY_BARCODE: (InvalidRequest, "A barcode must not be blank."),
+    Reason.TOO_MANY_BARCODES: (InvalidRequest, "An item can have at most {} barcodes."),
 }
 """Error class and message template for each reason.
 

@@ -81,6 +81,7 @@ class ItemCell(_Cell):
     attributes: dict[str, AttributeValue] = msgspec.field(default_factory=lambda: NO_ATTRIBUTES)
     discontinued: bool = False
     version: int = 0
+    barcodes: tuple[str, ...] = ()
     live: bool = True
     """False once the item has been deleted, which tells cached levels to look the item up again."""
     threshold: ThresholdCell | None = None
@@ -99,6 +100,7 @@ class ItemCell(_Cell):
             self.attributes,
             self.discontinued,
             self.version,
+            self.barcodes,
         )
 
 
@@ -126,10 +128,18 @@ class LevelCell(_Cell):
     """Seq of the latest ledger line that moved this level's stock."""
     dirty: bool = False
     contribution: int = 0
+    waiting: int = 0
+    """Units in backorders. This is derived from the reservations, and not stored with the level."""
+
+    @property
+    def free(self) -> int:
+        """Units that are neither reserved nor committed."""
+        return self.on_hand - self.reserved - self.committed
 
     @property
     def available(self) -> int:
-        return self.on_hand - self.reserved - self.committed
+        """Free units that exceed the backorders, and so can be sold."""
+        return max(0, self.on_hand - self.reserved - self.committed - self.waiting)
 
     def row(self) -> LevelRow:
         return LevelRow(
@@ -139,4 +149,5 @@ class LevelCell(_Cell):
             self.reserved,
             self.committed,
             self.version,
+            self.waiting,
         )

@@ -13,6 +13,8 @@ from typing import Generic, TypeVar
 import msgspec
 
 from distinv.errors import StorageError
+from distinv.inventory.protocol.commands import ORDERS_SINCE
+from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.bulk import insert_rows
@@ -36,6 +38,7 @@ class NumberedTable(Generic[R]):
         "_database",
         "_decode",
         "_name",
+        "_protocol",
         "_written",
         "changed",
         "digest_change",
@@ -45,9 +48,15 @@ class NumberedTable(Generic[R]):
     )
 
     def __init__(
-        self, database: sqlite3.Connection, name: str, kind: type[R], closed_state: int
+        self,
+        database: sqlite3.Connection,
+        name: str,
+        kind: type[R],
+        closed_state: int,
+        protocol: int,
     ) -> None:
         """Load the table `name`. Rows with a state of `closed_state` or higher are closed."""
+        self._protocol = protocol
         self._database = database
         self._name = name
         self._closed_state = closed_state
@@ -108,7 +117,8 @@ class NumberedTable(Generic[R]):
                 select = f"SELECT id, state, body FROM {name} WHERE id = ?"
                 (old,) = self._database.execute(select, (number,))
                 self.digest_change -= contribution(name, *old)
-            rows.append((number, row.state, _encode(row)))
+            body = _encode(row if self._protocol >= ORDERS_SINCE else in_protocol_2(row))
+            rows.append((number, row.state, body))
             self.digest_change += contribution(name, *rows[-1])
         insert_rows(self._database, f"REPLACE INTO {name}", rows)
         self.changed = {}

@@ -32,6 +32,7 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.queries import (
     AvailableQuery,
+    BarcodeQuery,
     Counts,
     CountsQuery,
     DigestQuery,
@@ -60,16 +61,19 @@ from distinv.inventory.protocol.queries import (
     ReservationsQuery,
     Resolved,
     ResolveQuery,
+    SurplusQuery,
+    UncountedQuery,
     Unknown,
     UnknownNamesQuery,
 )
 from distinv.inventory.protocol.rejections import error_of
 from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import stock_digest
+from distinv.inventory.state.item_rows import SELECT_ITEMS, item_row
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
 from distinv.inventory.state.numbering import Skip, count_back, is_lost
-from distinv.inventory.state.tables import Tables, decode_attributes
+from distinv.inventory.state.tables import Tables
 
 Listed = TypeVar("Listed", ItemRow, LevelRow)
 
@@ -143,15 +147,16 @@ class Reader:
         level = self._tables.level
         return Levels(self.seq, tuple(level(sku, location).row() for sku, location in query.keys))
 
-    def available(self, query: AvailableQuery) -> Number:
+    def available(self, query: AvailableQuery | SurplusQuery) -> Number:
         tables = self._tables
+        keep = query.keep if isinstance(query, SurplusQuery) else 0
         tables.item(query.sku)
         if query.locations is None:
             locations = tables.locations()
         else:
             locations = [tables.location(name) for name in dict.fromkeys(query.locations)]
         total = sum(
-            tables.level(query.sku, location.name).available
+            max(0, tables.level(query.sku, location.name).available - keep)
             for location in locations
             if location.sellable
         )
@@ -170,14 +175,20 @@ class Reader:
         self._tables.write()
         where, values = _sku_range(query.prefix, query.after)
         rows = self._tables.database.execute(
-            "SELECT sku, name, unit, scale, attributes, discontinued, version FROM items"
-            f" WHERE {' AND '.join(where)} ORDER BY sku LIMIT ?",
+            f"{SELECT_ITEMS} WHERE {' AND '.join(where)} ORDER BY sku LIMIT ?",
             (*values, query.limit + 1),
         )
         listed, more = _take_page(
             (item_row(row) for row in rows), query.limit, self._limits.page_bytes, _item_bytes
         )
         return Items(self.seq, listed, listed[-1].sku if more else None)
+
+    def barcode(self, query: BarcodeQuery) -> Items:
+        self._tables.write()
+        found, limits = self._tables.barcodes.find(query.code), self._limits
+        return Items(
+            self.seq, _take_page(found, limits.page_rows, limits.page_bytes, _item_bytes)[0]
+        )
 
     def level_list(self, query: LevelListQuery) -> Levels:
         """List levels. The page may be short, as at most `Limits.page_scan_rows` are scanned."""
@@ -191,7 +202,7 @@ class Reader:
             self._tables.location(query.location)
             keep, wanted = [*keep, "l.location = ?"], [query.location]
         if query.below is not None:
-            keep = [*keep, "l.on_hand - l.reserved - l.committed < ?"]
+            keep = [*keep, f"{self._tables.available_sql} < ?"]
             wanted = [*wanted, query.below]
         scanned = self._limits.page_scan_rows
         # Without a filter almost every row is listed, so there is no need to scan and sort more
@@ -200,14 +211,18 @@ class Reader:
             scanned = min(scanned, query.limit + 1)
         scan = f"FROM levels WHERE {' AND '.join(where)} ORDER BY sku, location"
         rows = self._tables.database.execute(
-            "SELECT l.sku, l.location, l.on_hand, l.reserved, l.committed, l.version"
+            "SELECT l.sku, l.location, l.on_hand, l.reserved, l.committed, l.version,"
+            f" {'waiting(l.sku, l.location)' if self._tables.backorders.units else 0}"
             f" FROM (SELECT * {scan} LIMIT ?) l"
             " LEFT JOIN items i ON i.sku = l.sku LEFT JOIN locations p ON p.name = l.location"
             f" WHERE {' AND '.join(keep)} ORDER BY l.sku, l.location LIMIT ?",
             (*values, scanned, *wanted, query.limit + 1),
         )
         listed, more = _take_page(
-            (LevelRow(*row) for row in rows), query.limit, self._limits.page_bytes, _level_bytes
+            (LevelRow(*row) for row in rows),
+            query.limit,
+            self._limits.page_bytes,
+            _level_bytes,
         )
         if more:
             return Levels(self.seq, listed, (listed[-1].sku, listed[-1].location))
@@ -215,6 +230,21 @@ class Reader:
             f"SELECT sku, location {scan} LIMIT 1 OFFSET ?", (*values, scanned - 1)
         ).fetchone()
         return Levels(self.seq, listed, end)
+
+    def uncounted(self, query: UncountedQuery) -> Levels:
+        """List the levels that a stocktake lacks. The page may be short or empty."""
+        (count,) = self.counts(CountsQuery(query.count)).counts
+        counted = {line.sku for line in count.lines}
+        most = self._limits.page_rows
+        page = self.level_list(
+            LevelListQuery(query.prefix, count.location, None, query.after, most)
+        )
+        rows = [row for row in page.levels if row.on_hand and row.sku not in counted]
+        if len(rows) <= query.limit:
+            return Levels(self.seq, tuple(rows), page.next)
+        return Levels(
+            self.seq, tuple(rows[: query.limit]), (rows[query.limit - 1].sku, count.location)
+        )
 
     def ledger(self, query: LedgerQuery) -> LedgerPage:
         for read_to in (query.after[0] if query.after else 0, (query.since_seq or 1) - 1):
@@ -240,7 +270,7 @@ class Reader:
         listed: list[ReservationRow] = []
         room_bytes, scanned_max = self._limits.page_bytes, self._limits.page_scan_rows
         for scanned, row in enumerate(found, 1):
-            skus = [line[0] for line in row.lines]
+            skus = [line[0] for line in (*row.lines, *row.fulfilled)]
             if (
                 query.sku in (None, *skus)
                 and query.state in (None, row.state)
@@ -256,7 +286,7 @@ class Reader:
     def _scan_reservations(self, query: ReservationsQuery) -> Iterator[ReservationRow]:
         order, beyond = ("DESC", "<") if query.newest_first else ("ASC", ">")
         where = f"WHERE id {beyond} ?"
-        if query.state in (State.HELD, State.COMMITTED):
+        if query.state is not None and query.state < State.FULFILLED:
             where += f" AND state < {State.FULFILLED:d}"  # This matches a partial index.
         after = query.after if query.after is not None else query.newest_first * NUMBER_MAX
         return self._tables.reservations.rows.read(f"{where} ORDER BY id {order}", after)
@@ -380,9 +410,12 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     LevelsQuery: Reader.levels,
     ItemQuery: Reader.item,
     ItemListQuery: Reader.items,
+    BarcodeQuery: Reader.barcode,
     LocationsQuery: Reader.locations,
     LevelListQuery: Reader.level_list,
     AvailableQuery: Reader.available,
+    SurplusQuery: Reader.available,
+    UncountedQuery: Reader.uncounted,
     LedgerQuery: Reader.ledger,
     ResolveQuery: Reader.resolve,
     DigestQuery: Reader.digest,
@@ -414,16 +447,9 @@ def _take_page(
     return tuple(listed), False
 
 
-def item_row(row: tuple[Any, ...]) -> ItemRow:
-    sku, name, unit, scale, attributes, discontinued, version = row
-    return ItemRow(
-        sku, name, unit, scale, decode_attributes(attributes), bool(discontinued), version
-    )
-
-
 def _item_bytes(row: ItemRow) -> int:
     values = sum(len(name) + len(str(value)) for name, value in row.attributes.items())
-    return 4 * (len(row.sku) + len(row.name) + values) + 50
+    return 4 * (len(row.sku) + len(row.name) + values + sum(map(len, row.barcodes))) + 50
 
 
 def _level_bytes(row: LevelRow) -> int:

@@ -17,23 +17,23 @@ _SLACK = 1_000
 class ReservationTable:
     __slots__ = ("deadlines", "lines", "rows")
 
-    def __init__(self, database: sqlite3.Connection) -> None:
+    def __init__(self, database: sqlite3.Connection, protocol: int) -> None:
         self.rows = NumberedTable(
-            database, "reservations", ReservationRow, closed_state=State.FULFILLED
+            database, "reservations", ReservationRow, State.FULFILLED, protocol
         )
         self.deadlines: list[tuple[int, int]] = []
         """Heap of (deadline, id) for every held reservation. It may also contain stale entries."""
         self._collect()
         self.lines = sum(len(row.lines) for row in self.rows.live.values())
-        """Total number of lines in held and committed reservations."""
+        """Total number of lines in open reservations."""
 
     def put(self, row: ReservationRow) -> None:
         """Insert or replace a reservation."""
-        if row.id not in self.rows.live:
-            self.lines += len(row.lines)
+        if (before := self.rows.live.get(row.id)) is not None:
+            self.lines -= len(before.lines)
         self.rows.put(row)
-        if row.id not in self.rows.live:
-            self.lines -= len(row.lines)
+        if row.id in self.rows.live:
+            self.lines += len(row.lines)
         if row.state == State.HELD:
             heappush(self.deadlines, (row.deadline_us, row.id))
             if len(self.deadlines) > 2 * len(self.rows.live) + _SLACK:

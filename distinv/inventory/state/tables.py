@@ -11,15 +11,14 @@ import sqlite3
 from collections.abc import Collection, Iterable, Iterator
 from operator import attrgetter
 from sys import intern
-from typing import Any, TypeAlias
-
-import msgspec
+from typing import Any, Protocol, TypeAlias
 
 from distinv.config import Limits
 from distinv.inventory.database.schema import StoreState
-from distinv.inventory.protocol.commands import LineRow
+from distinv.inventory.protocol.commands import ORDERS_SINCE, LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
 from distinv.inventory.protocol.rejections import Reason, error_of
+from distinv.inventory.state.backorders import Backorders
 from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.cells import (
     DIGEST_MODULUS,
@@ -33,14 +32,13 @@ from distinv.inventory.state.cells import (
     contribution,
     contribution_of,
 )
+from distinv.inventory.state.item_rows import BarcodeIndex, item_row, stored_item
 from distinv.inventory.state.ledger_table import LedgerTable
 from distinv.inventory.state.numbered import NumberedTable
 from distinv.inventory.state.reservations import ReservationTable
+from distinv.inventory.state.side_tables import LastCounts, PartialReversals
 from distinv.inventory.state.thresholds import Thresholds
-from distinv.model import MAIN, AttributeValue
-
-_encode = msgspec.msgpack.Encoder().encode
-decode_attributes = msgspec.msgpack.Decoder(dict[str, AttributeValue]).decode
+from distinv.model import MAIN
 
 _SELECT_LEVEL = (
     "SELECT on_hand, reserved, committed, version, chain FROM levels WHERE sku = ? AND location = ?"
@@ -59,8 +57,8 @@ _SELECT_CROSSED = f"""
     LEFT JOIN locations p ON p.name = l.location
     WHERE t.sku > ?
     GROUP BY t.sku
-    HAVING {LOW} * (total((on_hand - reserved - committed) * sellable) <= reorder_point)
-         + {OUT} * (total((on_hand - reserved - committed) * sellable) <= 0) <> signals
+    HAVING {LOW} * (total({{available}} * sellable) <= reorder_point)
+         + {OUT} * (total({{available}} * sellable) <= 0) <> signals
     ORDER BY t.sku LIMIT {CROSSED_AT_ONCE}
 """
 """SQL query that finds the items that are due for a new stock signal."""
@@ -72,14 +70,20 @@ _level_key = attrgetter("item.sku", "location.name")
 
 Shift: TypeAlias = tuple[LevelCell, int, int, int]
 """A level and the amounts to add to its `on_hand`, `reserved` and `committed`."""
-LedgerRow: TypeAlias = tuple[str, str, int, int, int, int, int]
-"""The fields of a `history.LineEffect`."""
+LedgerRow: TypeAlias = tuple[str, str, *tuple[int, ...]]
+"""The fields of a `history.LineEffect`. The last two are omitted if both are 0."""
 _Levels: TypeAlias = dict[str, dict[str, LevelCell]]
 """Cached level cells, indexed by location and then by SKU.
 
 Nested dicts are used because tuple keys would add about 40 ms to each garbage collection.
 """
 _NONE: dict[str, LevelCell] = {}
+
+
+class _Written(Protocol):
+    digest_change: int
+
+    def write(self) -> None: ...
 
 
 class Tables:
@@ -94,14 +98,19 @@ class Tables:
         "_level_count",
         "_levels",
         "_limits",
+        "_links_versions",
         "_locations",
         "_old_items",
         "_old_levels",
         "_reads_since",
+        "backorders",
+        "barcodes",
         "counts",
         "database",
         "digest_sum",
+        "last_counts",
         "ledger",
+        "partial_reversals",
         "reservations",
         "thresholds",
     )
@@ -110,8 +119,17 @@ class Tables:
         self.database = database
         self.ledger = LedgerTable(database, limits, state)
         self.thresholds = Thresholds(database, self.sellable)
-        self.reservations = ReservationTable(database)
-        self.counts = NumberedTable(database, "counts", CountRow, closed_state=CountState.APPLIED)
+        self.reservations = ReservationTable(database, state.protocol)
+        self.counts = NumberedTable(
+            database, "counts", CountRow, CountState.APPLIED, state.protocol
+        )
+        self.backorders = Backorders(self.reservations.rows.live.values())
+        waiting = self.backorders.units
+        database.create_function("waiting", 2, lambda *key: waiting.get(key, 0))
+        self.barcodes = BarcodeIndex(database, exists=state.indexed_after is not None)
+        self.last_counts = LastCounts(database)
+        self.partial_reversals = PartialReversals(database)
+        self._links_versions = state.protocol >= ORDERS_SINCE
         self.digest_sum = int.from_bytes(state.digest_sum, "big")
         """Sum of the digest contributions of all rows, modulo `DIGEST_MODULUS`."""
         self._limits = limits
@@ -225,8 +243,7 @@ class Tables:
         Cached cells take precedence over database rows. Deleted locations are skipped.
         """
         rows = self.database.execute(
-            "SELECT location, on_hand, on_hand - reserved - committed FROM levels WHERE sku = ?",
-            (sku,),
+            f"SELECT location, on_hand, {self.available_sql} FROM levels l WHERE sku = ?", (sku,)
         )
         written = {location: counts for location, *counts in rows}
         for name, location_cell in self._locations.items():
@@ -237,6 +254,14 @@ class Tables:
                 on_hand, available = written[name]
                 yield location_cell, on_hand, available
 
+    @property
+    def available_sql(self) -> str:
+        """An SQL expression for the available units in a row of `levels l`."""
+        free = "l.on_hand - l.reserved - l.committed"
+        if not self.backorders.units:
+            return f"({free})"
+        return f"max(0, {free} - waiting(l.sku, l.location))"
+
     def find_crossed(self, after: str = "") -> str:
         """Find the items that need a stock signal after a location's `sellable` flag has changed.
 
@@ -246,7 +271,9 @@ class Tables:
         """
         self.thresholds.locations_changed = False
         self.write()
-        rows = self.database.execute(_SELECT_CROSSED, (after,)).fetchall()
+        rows = self.database.execute(
+            _SELECT_CROSSED.format(available=self.available_sql), (after,)
+        ).fetchall()
         for (sku,) in rows:
             item = self.find_item(sku)
             if item is not None and item.threshold is not None:
@@ -258,15 +285,16 @@ class Tables:
         return None if row is None else self._item_of(sku, row)
 
     def _item_of(self, sku: str, row: tuple[Any, ...]) -> ItemCell:
-        name, unit, scale, attributes, discontinued, version = row
+        item = item_row((sku, *row))
         return ItemCell(
             sku,
-            name,
-            intern(unit),
-            scale,
-            decode_attributes(attributes) or NO_ATTRIBUTES,
-            bool(discontinued),
-            version,
+            item.name,
+            intern(item.unit),
+            item.scale,
+            item.attributes or NO_ATTRIBUTES,
+            item.discontinued,
+            item.version,
+            item.barcodes,
             threshold=self.thresholds.load(sku),
             contribution=UNCOUNTED,
         )
@@ -293,6 +321,7 @@ class Tables:
         A `row` whose values are all None means that the level is not in the database.
         """
         cell = LevelCell(item, location)
+        cell.waiting = self.backorders.units.get((item.sku, location.name), 0)
         row = row or self.read(_SELECT_LEVEL, (item.sku, location.name))
         if row is not None and row[0] is not None:
             cell.on_hand, cell.reserved, cell.committed, cell.version, cell.chain = row
@@ -338,8 +367,11 @@ class Tables:
         lines: list[LedgerRow] = []
         for cell, on_hand, reserved, committed in shifts:
             item, location = cell.item, cell.location
+            waiting, version = cell.waiting, cell.version
+            if waiting:
+                self.backorders.touch(cell)
             if item.threshold is not None and location.sellable:
-                self.thresholds.shift(item.threshold, on_hand - reserved - committed)
+                self._shift_available(cell, on_hand - reserved - committed)
             after = cell.on_hand + on_hand
             if on_hand:
                 cell.on_hand = after
@@ -356,10 +388,39 @@ class Tables:
             if not cell.dirty:
                 cell.dirty = True
                 self._dirty_levels.append(cell)
-            lines.append(
-                (item.sku, location.name, on_hand, after, cell.reserved, cell.committed, previous)
+            line = (
+                item.sku,
+                location.name,
+                on_hand,
+                after,
+                cell.reserved,
+                cell.committed,
+                previous,
             )
+            if (waiting or version != previous) and self._links_versions:
+                lines.append((*line, waiting, 0 if version == previous else version))
+            else:
+                lines.append(line)
         return lines
+
+    def put_waiting(self, cell: LevelCell, number: int, before: int, after: int) -> None:
+        """Change the quantity for which a reservation waits. A ledger line must follow."""
+        if cell.item.threshold is not None and cell.location.sellable:
+            self._shift_available(cell, before - after)
+        self.backorders.put(cell, number, after)
+
+    def restore_waiting(
+        self, cell: LevelCell, item: ItemCell, location: LocationCell, *change: int
+    ) -> None:
+        """Call `put_waiting` to undo a change. For `item` and `location`, see `restore_level`."""
+        cell.item, cell.location = item, location
+        self.put_waiting(cell, *change)
+
+    def _shift_available(self, cell: LevelCell, change: int) -> None:
+        """Tell the item's threshold that `free - waiting` is about to change at a level."""
+        assert cell.item.threshold is not None
+        surplus = cell.free - cell.waiting
+        self.thresholds.shift(cell.item.threshold, max(0, surplus + change) - max(0, surplus))
 
     def restore_level(
         self, shift: Shift, item: ItemCell, location: LocationCell, *was: int
@@ -429,6 +490,7 @@ class Tables:
         if self._dirty_levels:
             self._write_levels()
         self._write_tables(self.ledger, self.thresholds, self.reservations.rows, self.counts)
+        self._write_tables(self.last_counts, self.partial_reversals)
         if self._dirty_items:
             self._write_items()
         if self._dirty_locations:
@@ -450,6 +512,8 @@ class Tables:
             + len(self.thresholds.dirty)
             + len(self.reservations.rows.changed)
             + len(self.counts.changed)
+            + len(self.last_counts.changed)
+            + len(self.partial_reversals.changed)
         )
 
     def trim(self) -> None:
@@ -483,7 +547,7 @@ class Tables:
         self.digest_sum = (self.digest_sum + new - cell.contribution) % DIGEST_MODULUS
         cell.contribution = new
 
-    def _write_tables(self, *tables: LedgerTable | Thresholds | NumberedTable[Any]) -> None:
+    def _write_tables(self, *tables: _Written) -> None:
         for table in tables:
             table.write()
             self.digest_sum = (self.digest_sum + table.digest_change) % DIGEST_MODULUS
@@ -516,7 +580,7 @@ class Tables:
         insert_rows(self.database, "REPLACE INTO levels", rows)
 
     def _write_items(self) -> None:
-        put, gone = [], []
+        put, gone, items = [], [], []
         for sku, cell in self._dirty_items.items():
             if cell.contribution == UNCOUNTED:
                 (row,) = self.database.execute(_SELECT_ITEM, (sku,))
@@ -526,17 +590,11 @@ class Tables:
                 self._set_contribution(cell, 0)
                 del self._items[sku]
                 continue
-            row = (
-                sku,
-                cell.name,
-                cell.unit,
-                cell.scale,
-                _encode(cell.attributes),
-                int(cell.discontinued),
-                cell.version,
-            )
+            items.append(cell.row())
+            row = stored_item(items[-1])
             self._set_contribution(cell, contribution("item", *row))
             put.append(row)
+        self.barcodes.replace(self._dirty_items, items)
         self._dirty_items = {}
         self.database.executemany("DELETE FROM items WHERE sku = ?", gone)
         self.database.executemany("REPLACE INTO items VALUES (?, ?, ?, ?, ?, ?, ?)", put)

@@ -1,0 +1,196 @@
+"""Reversal of an earlier command, as a whole or in parts.
+
+Invariant: at each level, the reversals of a command add up to at most what that command moved.
+
+A reversal is either a *return*, in which goods really move, or a *correction* of an entry that was
+wrong from the start. A correction takes effect at the moment of that entry, so a later physical
+count already contains it; see `late`.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from distinv.inventory.apply.amounts import (
+    Amounts,
+    added,
+    amounts_of,
+    check_within,
+    lines_of,
+    spread,
+)
+from distinv.inventory.apply.late import Moment, Timing, forget_counts, key_of, late_time
+from distinv.inventory.apply.transaction import (
+    OperationRejected,
+    Transaction,
+    applies,
+    check_available,
+    check_overflow,
+)
+from distinv.inventory.apply.units import check_reversible
+from distinv.inventory.protocol.commands import (
+    ORDERS_SINCE,
+    Kind,
+    LineRow,
+    Metadata,
+    NeverLate,
+    Reverse,
+    ReverseLines,
+)
+from distinv.inventory.protocol.history import (
+    NON_MOVING_KINDS,
+    PartlyReversed,
+    Record,
+    Reversed,
+    is_sale,
+)
+from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.state.cells import LevelCell
+from distinv.inventory.state.horizon import NEVER
+
+RETURNED = "returned"
+"""The reason that marks a reversal as a return."""
+
+
+@applies(Reverse)
+def _reverse(transaction: Transaction, operation: Reverse) -> None:
+    record = _reversible(transaction, operation.seq)
+    is_return = operation.about.reason == RETURNED
+    _undo(transaction, record, ReverseLines(record.seq, (), about=operation.about), is_return)
+
+
+@applies(ReverseLines)
+def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
+    record, about = _reversible(transaction, operation.seq), operation.about
+    is_elsewhere = operation.destination is not None or not operation.restock
+    if is_sale(record):
+        about = replace(about, reason=about.reason or RETURNED)
+        is_return = is_elsewhere or about.reason != ReverseLines.reason
+    elif is_elsewhere:
+        raise OperationRejected(Reason.NOT_A_SALE, record.seq)
+    else:
+        is_return = about.reason == RETURNED
+    _undo(transaction, record, replace(operation, about=about), is_return)
+
+
+def _reversible(transaction: Transaction, seq: int) -> Record:
+    """Return the record of a command that has not been reversed in full, or reject the command."""
+    ledger = transaction.tables.ledger
+    if seq <= ledger.horizon.seq:
+        raise OperationRejected(Reason.SEQ_ARCHIVED, seq, ledger.horizon.seq)
+    record = ledger.record(seq) if seq < transaction.seq else None
+    if record is None:
+        raise OperationRejected(Reason.NOT_ACCEPTED, seq)
+    if (by := ledger.reverser_of(seq)) is not None:
+        raise OperationRejected(Reason.ALREADY_REVERSED, seq, by)
+    return record
+
+
+def _undo(
+    transaction: Transaction, record: Record, operation: ReverseLines, is_return: bool
+) -> None:
+    tables, about, is_new = (
+        transaction.tables,
+        operation.about,
+        transaction.protocol >= ORDERS_SINCE,
+    )
+    moved = _moved(record)
+    if not moved:
+        raise OperationRejected(Reason.MOVED_NOTHING, record.seq)
+    transaction.weight += len(moved) // 4 if operation.lines else 0
+    done = amounts_of(tables.partial_reversals.get(record.seq)) if is_new else {}
+    left = {key: abs(delta) - done.get(key, 0) for key, delta in moved.items()}
+    wanted = _wanted(record, operation.lines, moved, left) if operation.lines else left
+    changes: dict[LevelCell, int] = {}
+    for sku, location, quantity in lines_of(wanted):
+        cell = tables.level(sku, operation.destination or location)
+        delta = -quantity if moved[sku, location] > 0 else quantity
+        changes[cell] = changes.get(cell, 0) + (delta if operation.restock else 0)
+    check_reversible(transaction, record, [cell.item for cell in changes])
+    forget_counts(transaction, changes, record.seq)
+    timing = Timing.of(transaction, about) if is_return else _timing_of(transaction, record, about)
+    check_available(timing.uncounted([(cell, -delta) for cell, delta in changes.items()]))
+    for cell, delta in changes.items():
+        check_overflow(transaction, cell, delta)
+    if is_new and not about.reference and is_sale(record):
+        about = replace(about, reference=_reference_of(record))
+    is_whole = all(wanted.get(key, 0) == quantity for key, quantity in left.items())
+    subject = _remember(transaction, record.seq, None if is_whole else added(done, wanted))
+    shifts = [(cell, delta, 0, 0) for cell, delta in changes.items()]
+    timing.record(operation.kind, about, shifts, subject)
+
+
+def _moved(record: Record) -> Amounts:
+    """Return the signed quantities that a command's operations moved, leaving out zeros."""
+    sums: Amounts = {}
+    for effect in record.effects:
+        for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
+            key = line.sku, line.location
+            sums[key] = sums.get(key, 0) + line.delta
+    return {key: delta for key, delta in sums.items() if delta}
+
+
+def _wanted(record: Record, lines: tuple[LineRow, ...], moved: Amounts, left: Amounts) -> Amounts:
+    """Return the units to reverse at each level, or reject the command if too few are left.
+
+    A line without a location applies both to the units that left and to those that arrived, so that
+    a part of a transfer is reversed at both ends.
+    """
+    is_transfer = any(effect.kind == Kind.TRANSFER for effect in record.effects)
+    if is_transfer and any(line.location is not None for line in lines):
+        raise OperationRejected(Reason.TRANSFER_LINE)
+    wanted: Amounts = {}
+    unmatched = set(range(len(lines)))
+    default_location = next(iter(moved))[1]
+    for has_left in (True, False):
+        side = {key: each for key, each in left.items() if (moved[key] < 0) == has_left}
+        names = {*side, *[(sku, None) for sku, _ in side]}
+        own = {at: line for at, line in enumerate(lines) if (line.sku, line.location) in names}
+        unmatched -= own.keys()
+        wanted |= spread(own.values(), side, default_location)
+    wanted |= spread([lines[at] for at in sorted(unmatched)], {}, default_location)
+    check_within(wanted, left, Reason.NOT_RETURNABLE, record.seq)
+    return wanted
+
+
+def _timing_of(transaction: Transaction, record: Record, about: Metadata) -> Timing:
+    """Return the timing of a correction, which is that of the command that it corrects."""
+    if isinstance(about.occurred, NeverLate):
+        return Timing(transaction, None)
+    moments = {
+        # Every count that a stocktake has not superseded is later than that stocktake.
+        (line.sku, line.location): Moment(
+            -1 if effect.kind == Kind.APPLY_COUNT else record.seq,
+            late_time(effect.about, record.time_us) if effect.kind in _DATED else NEVER,
+        )
+        for effect in record.effects
+        if effect.kind not in NON_MOVING_KINDS and effect.kind != Kind.ALREADY_COUNTED
+        for line in effect.lines
+    }
+    return Timing(transaction, lambda cell: moments[key_of(cell)])
+
+
+_DATED = (Kind.RECEIVE, Kind.SHIP, Kind.ADJUST, Kind.TRANSFER, Kind.FULFILL, Kind.REVERSE)
+"""The kinds of movements that can be late."""
+
+
+def _reference_of(record: Record) -> str:
+    """Return the reference of a sale, or "" if its operations have different references."""
+    kinds = Kind.SHIP, Kind.FULFILL
+    references = {each.about.reference for each in record.effects if each.kind in kinds}
+    return references.pop() if len(references) == 1 else ""
+
+
+def _remember(
+    transaction: Transaction, seq: int, done: Amounts | None
+) -> Reversed | PartlyReversed:
+    """Store how much of a command has been reversed. `done` is None if nothing is left."""
+    tables = transaction.tables
+    if done is None:
+        transaction.add_undo(tables.ledger.unmark_reversed, seq)
+        tables.ledger.mark_reversed(seq, transaction.seq)
+        return Reversed(seq)
+    lines = lines_of(done)
+    before = tables.partial_reversals.put(seq, transaction.seq, lines)
+    transaction.add_undo(tables.partial_reversals.put, seq, transaction.seq, before)
+    return PartlyReversed(seq, lines)

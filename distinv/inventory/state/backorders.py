@@ -1,0 +1,89 @@
+"""The queue of waiting reservations at each level, derived from the open reservations.
+
+A reservation is *ready* if, at each of its levels, the free units cover it and all older waiting
+reservations. Readiness is not stored. To signal it, each command compares the queues of the levels
+that it has touched with their state before the command.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import cache
+from itertools import accumulate, islice, takewhile
+
+from distinv.inventory.protocol.outcomes import ReservationRow, State
+from distinv.inventory.state.cells import LevelCell
+
+_ALL = 1 << 64
+"""An id above that of every reservation."""
+
+
+class Backorders:
+    __slots__ = ("_changed", "_queues", "touched", "units")
+
+    def __init__(self, reservations: Iterable[ReservationRow]) -> None:
+        self.units: dict[tuple[str, str], int] = {}
+        """Total waiting units by (sku, location). Levels without any are omitted."""
+        self._queues: dict[tuple[str, str], dict[int, int]] = {}
+        """For each such level, the quantities by reservation id, in ascending order of ids."""
+        self.touched: dict[LevelCell, int] = {}
+        """The levels that the current command has touched, with their former `_first_short`."""
+        self._changed: set[int] = set()
+        """Ids of the reservations that the current command has created or changed."""
+        waiting = [row for row in reservations if row.state == State.WAITING]
+        for row in sorted(waiting, key=lambda row: row.id):
+            for sku, location, quantity in row.lines:
+                self._queues.setdefault((sku, location), {})[row.id] = quantity
+                self.units[sku, location] = self.units.get((sku, location), 0) + quantity
+
+    def touch(self, cell: LevelCell) -> None:
+        """Call this before changing a level that has waiting units."""
+        if cell not in self.touched:
+            self.touched[cell] = self._first_short(cell)
+
+    def put(self, cell: LevelCell, number: int, quantity: int) -> None:
+        """Set the quantity for which a reservation waits at a level. It may be 0."""
+        self.touch(cell)
+        self._changed.add(number)
+        key = cell.item.sku, cell.location.name
+        queue = self._queues.setdefault(key, {})
+        cell.waiting = self.units[key] = cell.waiting + quantity - queue.get(number, 0)
+        if not cell.waiting:
+            del self._queues[key], self.units[key]
+        elif not quantity:
+            del queue[number]
+        elif number in queue or number > next(reversed(queue), 0):
+            queue[number] = quantity
+        else:
+            self._queues[key] = dict(sorted([*queue.items(), (number, quantity)]))
+
+    def forget_touched(self) -> None:
+        self.touched, self._changed = {}, set()
+
+    def take_ready(
+        self, reservations: Mapping[int, ReservationRow], level: Callable[[str, str], LevelCell]
+    ) -> list[ReservationRow]:
+        """Return the reservations that the current command has made ready, or changed while they
+        are ready, oldest first.
+        """
+        first_short = cache(self._first_short)
+        numbers = self._changed
+        for cell, before in self.touched.items():
+            if before < (after := first_short(cell)):
+                queue = self._queues.get((cell.item.sku, cell.location.name), ())
+                numbers.update([number for number in queue if before <= number < after])
+        self.forget_touched()
+        return [
+            row
+            for row in filter(None, map(reservations.get, sorted(numbers)))
+            if row.state == State.WAITING
+            and all(row.id < first_short(level(sku, location)) for sku, location, _ in row.lines)
+        ]
+
+    def _first_short(self, cell: LevelCell) -> int:
+        """Return the id of the oldest reservation that the level's free units do not cover."""
+        if cell.free >= cell.waiting:
+            return _ALL
+        queue = self._queues[cell.item.sku, cell.location.name]
+        covered = len(list(takewhile(cell.free.__ge__, accumulate(queue.values()))))
+        return next(islice(queue, covered, None))

@@ -1,0 +1,115 @@
+"""The stored form of items, and the index that finds them by barcode.
+
+The table `items` predates barcodes, so they are stored with the attributes, under a name that no
+attribute can have.
+
+The index is not replicated state. It covers the items up to a SKU, which it stores in a row with an
+empty code. In an upgraded store, each write extends it by some items, and a lookup scans the rest.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import msgspec
+
+from distinv.inventory.protocol.barcodes import codes_of, normal_form
+from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.model import AttributeValue
+
+SELECT_ITEMS = "SELECT sku, name, unit, scale, attributes, discontinued, version FROM items"
+_BARCODES = "\0barcodes"
+_COMPLETE = b""
+"""Marks an index that covers all items. SQLite sorts a blob after every text."""
+_INDEXED_AT_ONCE = 500
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_attributes = msgspec.msgpack.Decoder(dict[str, AttributeValue]).decode
+
+
+def item_row(row: tuple[Any, ...]) -> ItemRow:
+    """Convert a row of `items`."""
+    sku, name, unit, scale, body, discontinued, version = row
+    attributes = _decode_attributes(body)
+    barcodes = tuple(str(attributes.pop(_BARCODES)).split("\0")) if _BARCODES in attributes else ()
+    return ItemRow(sku, name, unit, scale, attributes, bool(discontinued), version, barcodes)
+
+
+def stored_item(item: ItemRow) -> tuple[Any, ...]:
+    """Return the row of `items` for an item."""
+    barcodes = {_BARCODES: "\0".join(item.barcodes)} if item.barcodes else {}
+    body = _encode(item.attributes | barcodes)
+    return item.sku, item.name, item.unit, item.scale, body, int(item.discontinued), item.version
+
+
+class BarcodeIndex:
+    __slots__ = ("_covered", "_database", "_exists")
+
+    def __init__(self, database: sqlite3.Connection, *, exists: bool) -> None:
+        """`exists` tells whether the store has the table, which schema 5 added."""
+        self._database = database
+        self._exists = exists
+        row = exists and database.execute("SELECT sku FROM barcodes WHERE code = ''").fetchone()
+        self._covered: str | bytes = row[0] if row else ""
+
+    def find(self, code: str) -> Iterator[ItemRow]:
+        """Yield the written items that have a code, ordered by SKU."""
+        code, execute = normal_form(code), self._database.execute
+        if not code:
+            return
+        if self._exists:
+            indexed = "SELECT sku FROM barcodes WHERE code = ? AND sku <= ?"
+            where = f"WHERE sku IN ({indexed}) ORDER BY sku"
+            yield from map(item_row, execute(f"{SELECT_ITEMS} {where}", (code, self._covered)))
+        # An attribute may be an integer, whose encoding does not contain its digits.
+        digits = code.lstrip("0")
+        number = (
+            _encode(int(digits))
+            if digits.isascii() and digits.isdigit() and len(digits) < 19
+            else b"\xc1"
+        )
+        rows = execute(
+            f"{SELECT_ITEMS} WHERE sku > ?"
+            " AND (instr(sku, ?) OR instr(attributes, ?) OR instr(attributes, ?)) ORDER BY sku",
+            (self._covered, digits, digits.encode(), number),
+        )
+        yield from (item for item in map(item_row, rows) if code in _codes(item))
+
+    def replace(self, skus: Iterable[str], items: Iterable[ItemRow]) -> None:
+        """Replace the entries of these SKUs with those of `items`, in the open transaction."""
+        if self._exists:
+            delete = "DELETE FROM barcodes WHERE sku = ? AND code <> ''"
+            self._database.executemany(delete, [(sku,) for sku in skus])
+            rows = [(code, item.sku) for item in items for code in _codes(item)]
+            self._database.executemany("REPLACE INTO barcodes VALUES (?, ?)", rows)
+
+    def extend(self) -> None:
+        """Cover some more items, if any are left, in the open transaction."""
+        if not self._exists or self._covered == _COMPLETE:
+            return
+        rows = self._database.execute(
+            f"{SELECT_ITEMS} WHERE sku > ? ORDER BY sku LIMIT ?", (self._covered, _INDEXED_AT_ONCE)
+        ).fetchall()
+        self.replace((), map(item_row, rows))
+        self._covered = rows[-1][0] if len(rows) == _INDEXED_AT_ONCE else _COMPLETE
+        self._database.execute("DELETE FROM barcodes WHERE code = ''")
+        self._database.execute("INSERT INTO barcodes VALUES ('', ?)", (self._covered,))
+
+    def problems(self) -> Iterator[str]:
+        """Yield a description of each difference between the index and the items."""
+        if not self._exists:
+            return
+        execute = self._database.execute
+        entries = "FROM barcodes WHERE code <> '' AND sku"
+        for item in map(item_row, execute(f"{SELECT_ITEMS} WHERE sku <= ?", (self._covered,))):
+            found = {code for (code,) in execute(f"SELECT code {entries} = ?", (item.sku,))}
+            if found != set(_codes(item)):
+                yield f"the barcode index does not match item {item.sku!r}"
+        for (sku,) in execute(f"SELECT DISTINCT sku {entries} NOT IN (SELECT sku FROM items)"):
+            yield f"the barcode index lists {sku!r}, which is not in the catalog"
+
+
+def _codes(item: ItemRow) -> list[str]:
+    return codes_of(item.sku, item.attributes, item.barcodes)
