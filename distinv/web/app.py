@@ -23,6 +23,7 @@ from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable
 from distinv.http_errors import problem_of
+from distinv.model import Reservation
 from distinv.web.access import LOGGER, Access, OpenClient
 from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.cluster import cluster
@@ -222,7 +223,9 @@ def _as_response(operation: Operation, request: Request, value: Any) -> Response
     if (tag := etag_of(value)) is not None:
         headers["ETag"] = tag
     if operation.status == 201:
-        headers["Location"] = f"{request.url.path}/{value.id}"
+        # A backorder is a reservation, although it is created at another path.
+        collection = "reservations" if isinstance(value, Reservation) else "counts"
+        headers["Location"] = f"{request.url.path.rpartition('/')[0]}/{collection}/{value.id}"
     return Response(as_json(value), operation.status, headers, _JSON)
 
 

@@ -1,6 +1,6 @@
 """ETags and conditional requests (RFC 9110, section 13).
 
-Only `etag_of` and `_version_in` know the format of the ETag of an item or a level.
+Only `etag_of` and `_version_in` know the format of the ETag of an item, a level or a reservation.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from starlette.responses import Response
 from distinv.client.client import InventoryClient
 from distinv.errors import IdempotencyKeyReused, NotFound, PermissionDenied, StaleVersion
 from distinv.inventory.protocol.commands import check_key
-from distinv.model import Item, Level, Location
+from distinv.model import Item, Level, Location, Reservation
 from distinv.web.problems import RequestError
 
 T = TypeVar("T")
-Resource = Item | Level | Location
+Resource = Item | Level | Location | Reservation
 Tags = tuple[str, ...]
 
 ANY = ("*",)
@@ -33,17 +33,22 @@ _OWN_TAG = re.compile(r'"(0|[1-9][0-9]{0,17})(?:\.[0-9]{1,19})?"')
 
 
 def etag_of(value: object) -> str | None:
-    """Return the ETag of an item or a level, or None for any other value.
+    """Return the ETag of an item, a level or a reservation, or None for any other value.
 
     The ETag includes a checksum as well as the version, because an expiring reservation or a
     database rollback can change the content without changing the version.
     """
+    # Waiting units and barcodes add nothing if there are none, so released ETags stay valid.
     content: tuple[object, ...]
     if isinstance(value, Level):
         content = value.on_hand, value.reserved, value.committed
+        content += (value.waiting,) if value.waiting else ()
     elif isinstance(value, Item):
         attributes = sorted(value.attributes.items())
         content = value.name, value.unit, value.scale, value.discontinued, attributes
+        content += value.barcodes
+    elif isinstance(value, Reservation):
+        content = value.state, value.lines, value.fulfilled, value.expires_at
     else:
         return None
     return f'"{value.version}.{crc32(msgspec.msgpack.encode(content))}"'

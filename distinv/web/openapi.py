@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from distinv import __version__
-from distinv.model import Change, Item, Level, Progress
+from distinv.model import Change, Item, Level, Progress, Reservation
 from distinv.web.files import EXPORT_MEDIA
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation
 from distinv.web.schemas import Schemas
@@ -92,8 +92,8 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
     # Admin requests are idempotent, so they need no key.
     if each.method != "GET" and not each.path.startswith(("/cluster/", "/revocations/")):
         parameters.append(_KEY)
-    has_etag = each.gives in (Item, Level)
-    if each.compares or has_etag:
+    has_etag = each.gives in (Item, Level, Reservation)
+    if each.compares or (has_etag and each.method == "GET"):
         parameters += _CONDITIONS
     found: dict[str, Any] = {
         "operationId": each.name,

@@ -26,12 +26,13 @@ from distinv.api.locations import with_outcome
 from distinv.api.query_builders import ReadOptions
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
-from distinv.model import Item, Level, Location, Page, Receipt
+from distinv.model import Item, Level, Location, Page, Receipt, Reservation
 from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
 from distinv.web.docstrings import summary_of
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import RequestError
 from distinv.web.requests import (
+    Amendment,
     Availability,
     BasketQuery,
     Body,
@@ -134,6 +135,7 @@ class Call:
             "reference": body.reference,
             "note": body.note,
             "occurred_at": body.occurred_at,
+            "late": body.late,
             "idempotency_key": self.idempotency_key,
         }
 
@@ -161,7 +163,7 @@ def operation(
                 compares,
                 media,
                 "file" in hints,
-                tuple(re.findall(r"{(\w+)}", path)),
+                _parts_of(path),
             )
         )
         return run
@@ -210,7 +212,11 @@ def query(
 
 
 def _in_path(call: Call, path: str) -> list[str | int]:
-    return [call.name if "{sku}" in path else call.number] if "{" in path else []
+    return [call.number if name in NUMBERS else call.name for name in _parts_of(path)]
+
+
+def _parts_of(path: str) -> tuple[str, ...]:
+    return tuple(re.findall(r"{(\w+)}", path))
 
 
 def _named_after(builder: Callable[..., Any], run: T, summary: str, **takes: type) -> T:
@@ -262,6 +268,7 @@ def encode_cursor(after: Any) -> str | None:
 
 query("/items", query_builders.list_items, Listing, "List items, ordered by SKU.")
 query("/items/{sku}", query_builders.get_item, ReadQuery, "Return the item with this SKU.")
+query("/barcodes/{code}", query_builders.find_items, ReadQuery)
 
 
 @operation("PUT", "/items/{sku}", compares=True)
@@ -386,13 +393,15 @@ class Available:
 @operation("GET", "/available/{sku}")
 async def available(call: Call, query: Availability) -> Available:
     """Return the quantity available at the given locations, or at all sellable ones."""
-    found = await call.client.available(call.name, locations=query.location or None, **reads(query))
+    found = await call.client.available(
+        call.name, locations=query.location or None, keep=query.keep, **reads(query)
+    )
     return Available(call.name, found)
 
 
 command("POST", "/receive", calls.receive, title="Movement")
-command("POST", "/ship", calls.ship, title="Movement")
-command("POST", "/purchase", calls.purchase, title="Movement")
+command("POST", "/ship", calls.ship, title="Shipment")
+command("POST", "/purchase", calls.purchase, title="Shipment")
 command("POST", "/adjust", calls.adjust, title="Movement")
 command("POST", "/transfer", calls.transfer)
 command("POST", "/reverse/{seq}", calls.reverse)
@@ -408,6 +417,7 @@ async def execute(call: Call, body: Execute) -> Receipt:
 
 
 command("POST", "/reservations", calls.reserve, status=201)
+command("POST", "/backorders", calls.backorder, status=201)
 command("POST", "/reservations/{id}/extend", calls.extend)
 command("POST", "/reservations/{id}/commit", calls.commit)
 command("POST", "/reservations/{id}/release", calls.release)
@@ -421,15 +431,32 @@ query(
 query("/reservations/{id}", query_builders.get_reservation, ReadQuery)
 
 
+@operation("POST", "/reservations/{id}/amend", compares=True)
+async def amend(call: Call, body: Amendment) -> Reservation:
+    """Replace the open lines of a reservation."""
+    if call.conditions and body.if_version is not None:
+        raise InvalidRequest("Send either `if_version` or a conditional header, not both.")
+    arguments = arguments_of("amend", body) | {"idempotency_key": call.idempotency_key}
+    in_body = arguments.pop("if_version")
+    return await call.send_if_met(
+        partial(call.client.get_reservation, call.number),
+        lambda version: call.client.amend(
+            call.number, if_version=in_body if version is None else version, **arguments
+        ),
+    )
+
+
 # --- stocktakes -----------------------------------------------------------------------------------
 
 
 command("POST", "/counts", calls.open_count, status=201, title="CountPlace")
 command("POST", "/counts/{id}/record", calls.record_count, title="Counted")
+command("POST", "/counts/{id}/remove", calls.remove_from_count)
 command("POST", "/counts/{id}/apply", calls.apply_count)
 command("POST", "/counts/{id}/discard", calls.discard_count)
 query("/counts", query_builders.list_counts, PagedQuery)
 query("/counts/{id}", query_builders.get_count, ReadQuery)
+query("/counts/{id}/uncounted", query_builders.list_uncounted, Listing)
 
 
 # --- history --------------------------------------------------------------------------------------

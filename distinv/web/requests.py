@@ -41,6 +41,7 @@ class Body(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, omit_defaul
     reference: str | None = None
     note: str | None = None
     occurred_at: datetime | None = None
+    late: Literal["auto", "apply"] | None = None
 
 
 class LineWanted(msgspec.Struct, forbid_unknown_fields=True):
@@ -70,6 +71,7 @@ class ItemChange(Body):
     unit: str | None = None
     scale: int | None = None
     attributes: dict[str, AttributeValue] | None = None
+    barcodes: list[str] | None = None
     discontinued: bool | None = None
 
 
@@ -78,6 +80,14 @@ class LocationChange(Body):
     """Whether stock can be sold from here. Null keeps the current setting (true for a new
     location).
     """
+
+
+class Amendment(Body):
+    """All lines that are to stay open. If-Match can take the place of `if_version`."""
+
+    lines: Lines
+    location: str | None = None
+    if_version: int | None = None
 
 
 class HandOver(msgspec.Struct, forbid_unknown_fields=True):
@@ -226,6 +236,7 @@ class BasketQuery(ReadQuery):
 
 class Availability(ReadQuery):
     location: list[str] = msgspec.field(default_factory=list)
+    keep: int = 0
 
 
 class PagedQuery(ReadQuery):

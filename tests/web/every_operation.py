@@ -14,11 +14,13 @@ _PARTS = {
     "id": 1,
     "seq": 3,
     "key": "a",
+    "code": "036000291452",
     "kind": "receive",
     "what": "levels",
 }
 _BODIES = {
     "execute": {"ops": [{"op": "ship", "lines": {"MUG": 1}}]},
+    "remove_from_count": {"skus": ["MUG"]},
     "set_on_hand": {"on_hand": 9, "force": True},
 }
 _FIELDS = {"lines": {"MUG": 1}, "server": "nobody", "source": "main", "destination": "back"}

@@ -48,11 +48,11 @@ async def test_no_route_ignores_a_failing_precondition(call):
         if method == "GET":
             assert (exists.status, exists.body) == (304, b""), path
             continue
-        is_resource = path.startswith(("/items/", "/levels/", "/locations/"))
+        is_resource = path.startswith(("/items/", "/levels/", "/locations/")) or "/amend" in path
         assert exists.status == (412 if is_resource else 400), (method, path)
         dated = await call(method, path, value, if_unmodified_since="Sat, 01 Jan 2000 00:00:00 GMT")
         assert dated.status == 400, (method, path)
-    assert await last_seq(call) == before + 3, "the cluster rejected three commands"
+    assert await last_seq(call) == before + 4, "the cluster rejected four commands"
     assert (await call("GET", "/levels/MUG")).json["on_hand"] == 5
 
 
