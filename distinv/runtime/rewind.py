@@ -35,6 +35,7 @@ from distinv.inventory.state.item_rows import stored_item
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
+from distinv.inventory.state.numbered import encode_row
 from distinv.inventory.state.numbering import Skip, is_lost
 from distinv.model import MAIN, datetime_of
 from distinv.wire.shared_limits import with_shared_limits
@@ -253,10 +254,10 @@ def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
             "INSERT INTO last_counts VALUES (?, ?, ?, ?, ?)",
             ((*key, *count) for key, count in replay.last_counts.items()),
         )
-    counts = [(row.id, row.state, _encode(row)) for row in replay.counts.values()]
+    counts = [(row.id, row.state, encode_row(row)) for row in replay.counts.values()]
     write("REPLACE INTO counts VALUES (?, ?, ?)", counts)
     for row in replay.reservations.values():
-        body = _encode(_with_clock(database, row) if state.time_us else row)
+        body = encode_row(_with_clock(database, row) if state.time_us else row)
         database.execute("REPLACE INTO reservations VALUES (?, ?, ?)", (row.id, row.state, body))
 
 

@@ -151,7 +151,7 @@ def _invalid_commands(character: str) -> Iterator[bytes]:
         Metadata(reason="r" * 8),
         Metadata(reference=character * 6),
         Metadata(note="n" * 100),
-        Metadata(occurred_at_us=2**63),
+        Metadata(occurred=2**63),
     ):
         yield encode_command(Command((Ship(one(), "main", about),)))
     for operation in (

@@ -138,7 +138,7 @@ def test_item_changes_that_keep_the_unit_do_not_block_reversal_or_stocktake(
     count = mill.open_count()
     mill.record_count(count, {"FLOUR": 7})
     mill.execute(changes)
-    mill.reverse(3)
+    mill.reverse(3, reason="returned")
     assert mill.apply_count(count).levels[0].on_hand == 12
 
 

@@ -20,6 +20,8 @@ ARGUMENTS = {
     "name": "back",
     "lines": {"A": 1},
     "keys": ["A"],
+    "skus": ["A"],
+    "code": "4006381333931",
     "ops": [calls.receive({"A": 1})],
     "source": "main",
     "destination": "back",

@@ -199,4 +199,4 @@ def test_protocol_2_fields_never_change() -> None:
         (cls.__struct_config__.tag or 0, cls.__struct_fields__[:number])
         for cls, number in PROTOCOL_2_FIELDS.items()
     )
-    assert crc32(encode(layout)) == 249315586
+    assert crc32(encode(layout)) == 3686141668

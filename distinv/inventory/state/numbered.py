@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
 import msgspec
+from msgspec.structs import astuple
 
 from distinv.errors import StorageError
-from distinv.inventory.protocol.commands import ORDERS_SINCE
-from distinv.inventory.protocol.compatibility import in_protocol_2
+from distinv.inventory.protocol.compatibility import PROTOCOL_2_FIELDS, in_protocol_2
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.bulk import insert_rows
@@ -30,6 +30,20 @@ _MISSING = {
 }
 
 
+def encode_row(row: ReservationRow | CountRow) -> bytes:
+    """Return the stored form of a row.
+
+    The fields of protocol 3 are omitted if none is used. Servers of earlier releases therefore
+    store the same bytes, and compute the same state digest.
+    """
+    if isinstance(row, CountRow):
+        is_new = any(line.seq or line.superseded for line in row.lines)
+        return _encode(row if is_new else in_protocol_2(row))
+    if row.fulfilled or row.at_most is not None:
+        return _encode(row)
+    return _encode((row.__struct_config__.tag, *astuple(row)[: PROTOCOL_2_FIELDS[ReservationRow]]))
+
+
 class NumberedTable(Generic[R]):
     """A table of reservations or stocktakes. Rows are immutable, and updates replace them."""
 
@@ -38,7 +52,6 @@ class NumberedTable(Generic[R]):
         "_database",
         "_decode",
         "_name",
-        "_protocol",
         "_written",
         "changed",
         "digest_change",
@@ -53,10 +66,8 @@ class NumberedTable(Generic[R]):
         name: str,
         kind: type[R],
         closed_state: int,
-        protocol: int,
     ) -> None:
         """Load the table `name`. Rows with a state of `closed_state` or higher are closed."""
-        self._protocol = protocol
         self._database = database
         self._name = name
         self._closed_state = closed_state
@@ -117,8 +128,7 @@ class NumberedTable(Generic[R]):
                 select = f"SELECT id, state, body FROM {name} WHERE id = ?"
                 (old,) = self._database.execute(select, (number,))
                 self.digest_change -= contribution(name, *old)
-            body = _encode(row if self._protocol >= ORDERS_SINCE else in_protocol_2(row))
-            rows.append((number, row.state, body))
+            rows.append((number, row.state, encode_row(row)))
             self.digest_change += contribution(name, *rows[-1])
         insert_rows(self._database, f"REPLACE INTO {name}", rows)
         self.changed = {}

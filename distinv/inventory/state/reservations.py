@@ -17,9 +17,9 @@ _SLACK = 1_000
 class ReservationTable:
     __slots__ = ("deadlines", "lines", "rows")
 
-    def __init__(self, database: sqlite3.Connection, protocol: int) -> None:
+    def __init__(self, database: sqlite3.Connection) -> None:
         self.rows = NumberedTable(
-            database, "reservations", ReservationRow, State.FULFILLED, protocol
+            database, "reservations", ReservationRow, closed_state=State.FULFILLED
         )
         self.deadlines: list[tuple[int, int]] = []
         """Heap of (deadline, id) for every held reservation. It may also contain stale entries."""

@@ -119,10 +119,8 @@ class Tables:
         self.database = database
         self.ledger = LedgerTable(database, limits, state)
         self.thresholds = Thresholds(database, self.sellable)
-        self.reservations = ReservationTable(database, state.protocol)
-        self.counts = NumberedTable(
-            database, "counts", CountRow, CountState.APPLIED, state.protocol
-        )
+        self.reservations = ReservationTable(database)
+        self.counts = NumberedTable(database, "counts", CountRow, closed_state=CountState.APPLIED)
         self.backorders = Backorders(self.reservations.rows.live.values())
         waiting = self.backorders.units
         database.create_function("waiting", 2, lambda *key: waiting.get(key, 0))
