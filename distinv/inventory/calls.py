@@ -7,4 +7,6 @@ from distinv._util.deprecation import deprecated_aliases
 if TYPE_CHECKING:
     from distinv.api.calls import *  # noqa: F403
 
-deprecated_aliases(__name__, moved_to=["distinv.calls", "distinv.api.calls"])
+deprecated_aliases(
+    __name__, moved_to=["distinv.calls", "distinv.api.calls", "distinv.api.builders.stock"]
+)

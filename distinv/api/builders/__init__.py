@@ -1,0 +1,1 @@
+"""The command builders, by topic. `distinv.api.calls` collects them."""

@@ -1,0 +1,121 @@
+"""The `Call` that every command builder returns, and the options that all commands accept."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from typing import Generic, Literal, TypedDict, TypeVar, cast
+
+from attrs import frozen
+
+from distinv.api.values import (
+    accepted_or_raise,
+)
+from distinv.errors import InvalidRequest, TooManyLines
+from distinv.inventory.protocol import commands, outcomes
+from distinv.inventory.protocol.commands import Command, Operation
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.rules import LIMITS, is_text
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+
+class _ImplicitTrue(int):
+    def __repr__(self) -> str:
+        return "True"
+
+
+IMPLICIT_TRUE = cast(bool, _ImplicitTrue(True))
+"""A default value that equals True, but can be distinguished from an explicit `True`."""
+
+
+class CommandOptions(TypedDict, total=False):
+    """Keyword arguments that every command accepts.
+
+    Any command can raise `InvalidRequest` for an invalid argument, and `IdempotencyKeyReused` or
+    `TooManyKeys` if it has an idempotency key. On a cluster, it can also raise `Unavailable` (not
+    applied), `OutcomeUnknown` (possibly applied) or `PermissionDenied`.
+
+    Attributes:
+        reason: Short reason for the change, such as "sold", "returned" or "damaged". At most 64
+            characters.
+        reference: Id of the related document, such as an order or an invoice. At most 255
+            characters.
+        note: Free text of at most 2,000 characters.
+        occurred_at: Timezone-aware time at which the event happened. It does not affect the order
+            of commands. A movement that is at least five minutes old and happened before its
+            level's last physical count leaves `on_hand` unchanged, because the count contains it.
+        late: Pass "apply" to change `on_hand` even if a count already contains the movement.
+        idempotency_key: Key of at most 128 characters that makes retries safe. Commands with the
+            same key take effect only once, whichever client sends them. Keys are kept for 7 days by
+            default.
+        timeout: Seconds to wait for the outcome. The default is the client's timeout. Only methods
+            accept this option; the functions in `distinv.calls` raise TypeError.
+    """
+
+    reason: str | None
+    reference: str | None
+    note: str | None
+    occurred_at: datetime | None
+    late: Literal["auto", "apply"] | None
+    idempotency_key: str | None
+    timeout: float | None
+
+
+@frozen
+class Call(Generic[T_co]):
+    """A validated command that has not been sent yet, with a result of type T.
+
+    Create calls with the functions in `distinv.calls`, and pass them to `execute`.
+    """
+
+    operations: tuple[Operation, ...]
+    idempotency_key: str | None
+    read: Callable[[Accepted, str | None], T_co]
+    sellable_by_default: tuple[str, ...] = ()
+    """Names of the locations for which the caller did not pass `sellable`."""
+
+    def encode(self) -> bytes:
+        """Encode the command.
+
+        Raises:
+            TooManyLines: The command does not fit in one log entry.
+        """
+        data = commands.encode_command(Command(self.operations, self.idempotency_key or ""))
+        if len(data) > LIMITS.batch_bytes:
+            raise TooManyLines(f"The command exceeds {LIMITS.batch_bytes} bytes.")
+        return data
+
+    def value(self, outcome: bytes, key: str | None = None) -> T_co:
+        """Decode the command's outcome, and return its result.
+
+        Args:
+            outcome: The encoded outcome from the server's reply.
+            key: Key to put in the receipt if the command has no idempotency key.
+
+        Raises:
+            DistinvError: The command was rejected. The error has the command's seq.
+            OutcomeUnknown: The command was applied, but its full result is no longer stored.
+        """
+        accepted = accepted_or_raise(outcomes.decode_outcome(outcome))
+        return self.read(accepted, self.idempotency_key or key)
+
+
+def call_of(
+    operation: Operation, options: CommandOptions, read: Callable[[Accepted, str | None], T]
+) -> Call[T]:
+    key = options.get("idempotency_key")
+    if key is not None:
+        check_key(key)
+    commands.check_operation(operation)
+    return Call((operation,), key, read)
+
+
+def check_key(key: str) -> None:
+    if not is_text(key, LIMITS.key_chars, 1):
+        raise InvalidRequest(
+            f"An idempotency key must be a string of 1 to {LIMITS.key_chars} characters."
+        )
+    if ":" in key:  # Only such a key can have the reserved form of a session key.
+        commands.check_key(key)

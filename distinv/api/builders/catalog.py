@@ -1,0 +1,171 @@
+"""Builders of the commands for items and locations."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Unpack
+
+import msgspec
+from attrs import evolve
+
+from distinv.api.arguments import (
+    attributes_of,
+    exact_int,
+    metadata_of,
+    names_of,
+    text,
+)
+from distinv.api.builders.base import IMPLICIT_TRUE, Call, CommandOptions, call_of
+from distinv.api.values import (
+    last_item,
+    last_location,
+    receipt_of,
+)
+from distinv.errors import InvalidRequest
+from distinv.inventory.protocol import commands
+from distinv.model import (
+    AttributeValue,
+    Item,
+    Location,
+    Receipt,
+)
+
+
+def put_item(
+    sku: str,
+    *,
+    name: str | None = None,
+    unit: str | None = None,
+    scale: int | None = None,
+    attributes: Mapping[str, AttributeValue] | None = None,
+    barcodes: Sequence[str] | None = None,
+    discontinued: bool | None = None,
+    if_version: int | None = None,
+    **options: Unpack[CommandOptions],
+) -> Call[Item]:
+    """Create an item, or update the given fields of an existing item.
+
+    Fields that are None keep their current value, or get their default for a new item.
+
+    Args:
+        sku: SKU of the item, 1 to 128 characters. SKUs are case-sensitive.
+        name: Display name.
+        unit: Unit of measure, such as "kg". The default is "each".
+        scale: Number of decimal places in a quantity. With `unit="kg"` and `scale=3`, a quantity of
+            1250 means 1.250 kg. Changing the scale converts the reorder point, rounding down.
+        attributes: Custom attributes, which replace all existing ones.
+        barcodes: Up to 100 barcodes for `find_items`, which replace all existing ones.
+        discontinued: Whether the item can no longer be received.
+        if_version: Apply the command only if the item has this version. Pass 0 to require that the
+            item does not exist yet.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The item after the change.
+
+    Raises:
+        StaleVersion: The item's version differs from `if_version`.
+        ItemNotEmpty: The unit or scale would change while the item has stock.
+        Rejected: The unit would change while the item has a reorder point.
+    """
+    operation = commands.PutItem(
+        text(sku),
+        text(name),
+        text(unit),
+        exact_int(scale),
+        attributes_of(attributes),
+        discontinued,
+        exact_int(if_version),
+        metadata_of(options),
+    )
+    if discontinued is not None and not isinstance(discontinued, bool):
+        raise InvalidRequest("discontinued must be a bool.")
+    if barcodes is None:
+        return call_of(operation, options, last_item)
+    *fields, about = msgspec.structs.astuple(operation)
+    fields += names_of("barcodes", barcodes), about
+    return call_of(commands.PutItemWithBarcodes(*fields), options, last_item)
+
+
+def delete_item(
+    sku: str, *, if_version: int | None = None, **options: Unpack[CommandOptions]
+) -> Call[Receipt]:
+    """Delete an item that has no stock.
+
+    Args:
+        sku: SKU of the item.
+        if_version: Apply the command only if the item has this version.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownItem: The item does not exist.
+        ItemNotEmpty: The item still has stock.
+        StaleVersion: The item's version differs from `if_version`.
+    """
+    operation = commands.DeleteItem(text(sku), exact_int(if_version), metadata_of(options))
+    return call_of(operation, options, receipt_of)
+
+
+def set_thresholds(
+    sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+) -> Call[Receipt]:
+    """Set or remove the reorder point of an item.
+
+    An item is low on stock when at most `reorder_point` units are available across all sellable
+    locations. `list_low_stock` lists such items, and `watch` reports each transition once, as
+    `low_stock`, `out_of_stock` or `back_in_stock`.
+
+    Args:
+        sku: SKU of the item.
+        reorder_point: The reorder point, or None to remove it.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownItem: The item does not exist.
+    """
+    operation = commands.SetThresholds(text(sku), exact_int(reorder_point), metadata_of(options))
+    return call_of(operation, options, receipt_of)
+
+
+def put_location(
+    name: str, *, sellable: bool | None = IMPLICIT_TRUE, **options: Unpack[CommandOptions]
+) -> Call[Location]:
+    """Create a location, or change whether stock can be sold from it.
+
+    Args:
+        name: Name of the location, 1 to 128 characters.
+        sellable: Whether stock can be shipped or reserved there. With None, a new location is
+            sellable and an existing one is left unchanged. If you omit this argument and that makes
+            an existing location sellable, a `LocationReopenedWarning` is issued.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The location after the change.
+
+    Raises:
+        InvalidLocation: The name is invalid, or there are already `Limits.locations_max` locations.
+    """
+    name, about = text(name), metadata_of(options)
+    if sellable is None:
+        return call_of(commands.EnsureLocation(name, about), options, last_location)
+    if sellable is IMPLICIT_TRUE:
+        call = call_of(commands.PutLocation(name, True, about), options, last_location)
+        return evolve(call, sellable_by_default=(name,))
+    if not isinstance(sellable, bool):
+        raise InvalidRequest("sellable must be a bool or None.")
+    return call_of(commands.PutLocation(name, sellable, about), options, last_location)
+
+
+def delete_location(name: str, **options: Unpack[CommandOptions]) -> Call[Receipt]:
+    """Delete a location that has no stock.
+
+    Args:
+        name: Name of the location.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownLocation: The location does not exist.
+        ItemNotEmpty: The location still has stock.
+        InvalidLocation: The location is "main", which cannot be deleted.
+    """
+    return call_of(commands.DeleteLocation(text(name), metadata_of(options)), options, receipt_of)

@@ -1,0 +1,286 @@
+"""Builders of the commands for stock movements."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Unpack
+
+from distinv.api.arguments import (
+    exact_int,
+    flag,
+    metadata_of,
+    rows_of,
+    sourcing_of,
+    text,
+)
+from distinv.api.builders.base import Call, CommandOptions, call_of
+from distinv.api.values import (
+    receipt_of,
+)
+from distinv.errors import InvalidRequest
+from distinv.inventory.protocol import commands
+from distinv.inventory.protocol.commands import LineRow
+from distinv.model import (
+    MAIN,
+    Lines,
+    Receipt,
+)
+
+
+def receive(
+    lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]
+) -> Call[Receipt]:
+    """Add incoming units to the stock.
+
+    Args:
+        lines: Quantities to add, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines.
+        location: Location for lines that do not specify one.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        ItemDiscontinued: An item is discontinued.
+    """
+    operation = commands.Receive(rows_of(lines), text(location), metadata_of(options))
+    return call_of(operation, options, receipt_of)
+
+
+def ship(
+    lines: Lines,
+    *,
+    location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
+    """Remove outgoing units from the stock, for all lines or none.
+
+    Args:
+        lines: Quantities to remove, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines.
+        location: Location for lines that do not specify one.
+        locations: Locations to choose from instead of `location`, in order of preference. The first
+            one that has the whole order is used. Those that are not sellable are skipped.
+        split: If no location has the whole order, take each line from `locations` in order.
+        keep: Number of available units to leave at each level, as a safety stock.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        InsufficientStock: Too few units are available. The error lists every shortage.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: A location is not sellable.
+    """
+    rows, location, about = rows_of(lines), text(location), metadata_of(options)
+    if locations is None and type(keep) is int and not keep:
+        return call_of(commands.Ship(rows, location, about), options, receipt_of)
+    operation = commands.ShipFrom(rows, location, sourcing_of(locations, split, keep), about)
+    return call_of(operation, options, receipt_of)
+
+
+def purchase(
+    lines: Lines,
+    *,
+    location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
+    """Record a sale, removing the sold units from the stock for all lines or none.
+
+    This is `ship` with "sold" as the default reason.
+
+    Args:
+        lines: Quantities sold, as a mapping from SKU to quantity, a `Line`, or a sequence of lines.
+        location: Location for lines that do not specify one.
+        locations: Locations to choose from instead of `location`, in order of preference. The first
+            one that has the whole order is used. Those that are not sellable are skipped.
+        split: If no location has the whole order, take each line from `locations` in order.
+        keep: Number of available units to leave at each level, as a safety stock.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        InsufficientStock: Too few units are available. The error lists every shortage.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: A location is not sellable.
+    """
+    if options.get("reason") is None:
+        options["reason"] = "sold"
+    return ship(lines, location=location, locations=locations, split=split, keep=keep, **options)
+
+
+def adjust(
+    lines: Lines | str,
+    delta: int | None = None,
+    *,
+    location: str = MAIN,
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
+    """Correct the stock by positive or negative quantities.
+
+    Args:
+        lines: Non-zero changes, as a mapping from SKU to change, a `Line`, or a sequence of lines.
+            Alternatively, a single SKU.
+        delta: The change, if `lines` is a single SKU.
+        location: Location for lines that do not specify one.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        InsufficientStock: A decrease exceeds the available units. Reserved and committed units
+            cannot be removed.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+    """
+    if isinstance(lines, str):
+        if delta is None:
+            raise InvalidRequest("adjust(sku, delta) requires a delta.")
+        rows: tuple[LineRow, ...] = (LineRow(text(lines), exact_int(delta)),)
+    elif delta is not None:
+        raise InvalidRequest("Pass adjust either a SKU and a delta, or lines without a delta.")
+    else:
+        rows = rows_of(lines)
+    return call_of(commands.Adjust(rows, text(location), metadata_of(options)), options, receipt_of)
+
+
+def set_on_hand(
+    sku: str,
+    quantity: int,
+    *,
+    location: str = MAIN,
+    if_version: int | None = None,
+    if_on_hand: int | None = None,
+    force: bool = False,
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
+    """Set the quantity on hand of one SKU at one location.
+
+    Pass exactly one of `if_version`, `if_on_hand` and `force=True`. The two preconditions prevent
+    overwriting a sale that happened after you read the level.
+
+    This supersedes the level's lines in open stocktakes. With `reason="count"`, it is also the
+    level's last physical count, which contains all earlier movements.
+
+    Args:
+        sku: SKU of the item.
+        quantity: New quantity on hand.
+        location: Name of the location.
+        if_version: Apply the command only if the level has this version.
+        if_on_hand: Apply the command only if this quantity is on hand.
+        force: Apply the command without a precondition.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new level.
+
+    Raises:
+        StaleVersion: The precondition failed. The error holds the current level.
+        InsufficientStock: `quantity` is less than the reserved and committed units.
+        UnknownItem: The item does not exist.
+        UnknownLocation: The location does not exist.
+    """
+    operation = commands.SetOnHand(
+        text(sku),
+        exact_int(quantity),
+        text(location),
+        exact_int(if_version),
+        exact_int(if_on_hand),
+        flag("force", force),
+        metadata_of(options),
+    )
+    return call_of(operation, options, receipt_of)
+
+
+def transfer(
+    lines: Lines, source: str, destination: str, **options: Unpack[CommandOptions]
+) -> Call[Receipt]:
+    """Move stock from one location to another.
+
+    Neither location has to be sellable.
+
+    Args:
+        lines: Quantities to move, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines. The lines must not specify a location.
+        source: Location to take the units from.
+        destination: Location to move the units to.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels at both locations.
+
+    Raises:
+        InsufficientStock: Too few units are available at the source.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: The source and destination are the same, or a line has a location.
+    """
+    operation = commands.Transfer(
+        rows_of(lines), text(source), text(destination), metadata_of(options)
+    )
+    return call_of(operation, options, receipt_of)
+
+
+def reverse(
+    seq: int,
+    lines: Lines | None = None,
+    *,
+    location: str | None = None,
+    restock: bool = True,
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
+    """Take back goods from a sale, or undo the stock movements of a mistaken command.
+
+    The inventory remembers how much of each line has been reversed, and never reverses more than
+    the command moved. The reference defaults to that of a sale.
+
+    With the reason "correction", the entry is taken to be a mistake. If its level has been counted
+    since, `on_hand` is already right and stays unchanged. With the reason "returned", the goods
+    really move. The default is "returned" for a sale if you pass `lines`, `location` or `restock`,
+    and "correction" otherwise.
+
+    Args:
+        seq: Seq of the command to reverse.
+        lines: Positive quantities to reverse, or None for all that remain.
+        location: Location that receives the goods of a sale, such as a quarantine. By default, they
+            return to the locations that they left.
+        restock: Pass False to record the return of a sale without adding the goods to the stock.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        NotFound: No command was accepted at `seq`, or one of its items or locations has been
+            deleted.
+        QuantityExceeded: `lines` exceed what remains. The error lists every such line.
+        AlreadyExists: The command has already been reversed in full.
+        InvalidRequest: The command moved no stock, or `location` or `restock` is given for a
+            command that is not a sale.
+        InsufficientStock: The units that the command added are no longer available.
+        StaleVersion: The unit or scale of one of its items has changed since.
+    """
+    seq, about = exact_int(seq), metadata_of(options)
+    if flag("restock", restock) and lines is None and location is None:
+        return call_of(commands.Reverse(seq, about), options, receipt_of)
+    rows = () if lines is None else rows_of(lines)
+    if lines is not None and not rows:
+        raise InvalidRequest("lines must not be empty. Omit them to reverse all that remains.")
+    return call_of(
+        commands.ReverseLines(seq, rows, text(location), restock, about), options, receipt_of
+    )

@@ -1,0 +1,155 @@
+"""Builders of the commands for stocktakes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Literal, Unpack
+
+from distinv.api.arguments import (
+    flag,
+    id_of,
+    metadata_of,
+    names_of,
+    rows_of,
+    text,
+)
+from distinv.api.builders.base import Call, CommandOptions, call_of
+from distinv.api.values import (
+    last_count,
+    last_count_lines,
+    receipt_of,
+)
+from distinv.errors import InvalidRequest
+from distinv.inventory.protocol import commands
+from distinv.model import (
+    MAIN,
+    Count,
+    CountLine,
+    Lines,
+    Receipt,
+)
+
+
+def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Call[Count]:
+    """Start a stocktake of one location.
+
+    Sales and other commands can continue during the stocktake.
+
+    Args:
+        location: Name of the location.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The new stocktake, to pass to `record_count` and `apply_count`.
+
+    Raises:
+        UnknownLocation: The location does not exist.
+        Rejected: `Limits.counts_max` stocktakes are already open.
+    """
+    return call_of(commands.OpenCount(text(location), metadata_of(options)), options, last_count)
+
+
+def record_count(
+    count: int | Count, lines: Lines, *, add: bool = False, **options: Unpack[CommandOptions]
+) -> Call[tuple[CountLine, ...]]:
+    """Record counted quantities in an open stocktake.
+
+    Each quantity is compared with the stock on hand when this command is applied, so record it
+    right after counting. Unless `add` is set, recording a SKU again replaces its line.
+
+    Args:
+        count: The stocktake or its id.
+        lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
+            sequence of lines. The lines must not specify a location.
+        add: Add to the quantities recorded so far, for a SKU that is on several shelves.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The lines that this command recorded, with their expected quantities and variances.
+
+    Raises:
+        UnknownCount: The stocktake does not exist.
+        UnknownItem: An item does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
+        TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
+    """
+    kind = commands.AddToCount if flag("add", add) else commands.RecordCount
+    return call_of(
+        kind(id_of(count), rows_of(lines), metadata_of(options)), options, last_count_lines
+    )
+
+
+def remove_from_count(
+    count: int | Count, skus: Sequence[str], **options: Unpack[CommandOptions]
+) -> Call[Receipt]:
+    """Remove lines from an open stocktake, so that applying it leaves their SKUs unchanged.
+
+    Args:
+        count: The stocktake or its id.
+        skus: SKUs of the lines.
+        **options: See `CommandOptions`.
+
+    Raises:
+        NotFound: The stocktake has no line for one of the SKUs.
+        UnknownCount: The stocktake does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
+    """
+    operation = commands.RemoveFromCount(id_of(count), names_of("skus", skus), metadata_of(options))
+    return call_of(operation, options, receipt_of)
+
+
+def apply_count(
+    count: int | Count,
+    *,
+    on_shortage: Literal["reject", "release_held"] = "reject",
+    **options: Unpack[CommandOptions],
+) -> Call[Receipt]:
+    """Finish a stocktake, and correct the stock by the differences that it found.
+
+    Each line's variance is added to `on_hand`, so sales and receipts since the count are preserved.
+    SKUs that were not recorded are unchanged. A line is skipped if a later count or `set_on_hand`
+    has superseded it.
+
+    Args:
+        count: The stocktake or its id.
+        on_shortage: Action if too few units would remain for the held reservations. "reject"
+            rejects the command. "release_held" releases held reservations, newest first, until the
+            rest are covered.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels, any released reservations and any superseded lines.
+
+    Raises:
+        InsufficientStock: Too few units would remain for the held reservations, and `on_shortage`
+            is "reject". Or more units of a SKU have left since the count than were counted.
+        CountBelowCommitted: Too few units would remain for the committed reservations.
+        StaleVersion: An item's unit or scale has changed since it was counted.
+        UnknownItem: An item has been deleted since it was counted.
+        UnknownLocation: The stocktake's location has been deleted.
+        UnknownCount: The stocktake does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
+    """
+    if on_shortage not in ("reject", "release_held"):
+        raise InvalidRequest(
+            f"on_shortage must be 'reject' or 'release_held', not {on_shortage!r:.60}."
+        )
+    operation = commands.ApplyCount(
+        id_of(count), on_shortage == "release_held", metadata_of(options)
+    )
+    return call_of(operation, options, receipt_of)
+
+
+def discard_count(count: int | Count, **options: Unpack[CommandOptions]) -> Call[Receipt]:
+    """End a stocktake without changing the stock.
+
+    Args:
+        count: The stocktake or its id.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownCount: The stocktake does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
+    """
+    operation = commands.DiscardCount(id_of(count), metadata_of(options))
+    return call_of(operation, options, receipt_of)
