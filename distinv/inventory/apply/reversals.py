@@ -167,6 +167,9 @@ def _timing_of(transaction: Transaction, record: Record, about: Metadata) -> Tim
         if effect.kind not in NON_MOVING_KINDS and effect.kind != Kind.ALREADY_COUNTED
         for line in effect.lines
     }
+    for effect in record.effects:
+        if effect.kind == Kind.ALREADY_COUNTED:  # The entry never moved these levels.
+            moments |= {(line.sku, line.location): Moment(-1, NEVER) for line in effect.lines}
     return Timing(transaction, lambda cell: moments[key_of(cell)])
 
 
