@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import timedelta
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
@@ -135,6 +136,63 @@ async def test_concurrent_and_repeated_scans_are_counted_once_each(shop):
     await shop.post(COUNT, action="apply")
     assert [each.on_hand for each in await shop.client.levels(["MUG", "FLOUR"])] == [3, 1500]
     assert b"is closed" in (await shop.post(COUNT, code="MUG")).body
+
+
+def cells(html, section):
+    """Return the texts in each row of the table in a section."""
+    table = html.partition(f'id="{section}"')[2].partition("</table>")[0]
+    rows = [re.findall(r"(?s)<t[hd]\b.*?>(.*?)</t[hd]>", row) for row in table.split("<tr")[1:]]
+    return [[" ".join(re.sub("<.*?>", "", cell).split()) for cell in row] for row in rows]
+
+
+async def test_waiting_units_are_shown_only_while_a_backorder_waits(shop):
+    version = (await shop.get(MUG)).headers["etag"]
+    order = await shop.client.backorder({"MUG": 7})
+    await shop.client.amend(order, {"MUG": 8})
+    item = cells(await shop.text(MUG, if_none_match=version), "levels")
+    assert item == [["Location", "On hand", "Reserved", "Backordered"], ["main", "5", "0", "8"]]
+    overview = await shop.text("/")
+    assert cells(overview, "articles")[2] == ["Blue mug MUG Sold out", "5", "0", "8", "0"]
+    assert re.findall(r"</time> · ([\w ]+)", overview)[:2] == ["Order changed", "Backordered"]
+    assert "Vorbestellt" in await shop.text(MUG, accept_language="de")
+    await shop.client.receive({"MUG": 4})
+    assert cells(await shop.text("/"), "articles")[2] == ["Blue mug MUG", "9", "0", "8", "1"]
+    await shop.client.commit(order)
+    assert cells(await shop.text("/"), "articles")[2] == ["Blue mug MUG", "9", "8", "1"]
+    assert cells(await shop.text(MUG), "levels")[1] == ["main", "9", "8"]
+
+
+async def test_late_movement_is_shown_as_already_counted(shop):
+    counted = await shop.client.set_on_hand("MUG", 3, force=True, reason="count")
+    await shop.client.ship({"MUG": 2}, occurred_at=counted.at - timedelta(hours=1))
+    html = await shop.text(MUG)
+    moves = [(row[1], *row[4:]) for row in cells(html, "history")[1:3]]
+    assert moves == [("Shipped", "−2", "3"), ("Already counted", "+2", "5")]
+    assert "between 0 and 5" in html
+    assert "Shipped · Already counted" in await shop.text("/")
+
+
+async def test_superseded_line_shows_no_difference_and_needs_a_new_total(shop):
+    await shop.client.record_count(await shop.client.open_count(), {"MUG": 9})
+    version = (await shop.get(COUNT)).headers["etag"]
+    await shop.client.set_on_hand("MUG", 4, force=True)
+    html = await shop.text(COUNT, if_none_match=version)
+    assert cells(html, "lines")[1] == ["Blue mug", "5", "9", "Superseded"]
+    assert b"Enter a new total" in (await shop.post(COUNT, code="MUG")).body
+    await shop.post(COUNT, code="MUG", total="2")
+    await shop.post(COUNT, code="MUG")
+    assert cells(await shop.text(COUNT), "lines")[1] == ["Blue mug", "4", "3", "−1"]
+
+
+async def test_scan_and_search_find_an_item_by_its_barcodes(shop):
+    await shop.client.open_count()
+    await shop.client.put_item("MUG", barcodes=["0012345678905", "BOX-1"])
+    assert (await shop.get("/?q=012345678905")).headers["location"] == MUG
+    for code in "012345678905", "BOX-1", "036000291452":
+        await shop.post(COUNT, code=code)
+    assert (await shop.client.get_count(1)).lines[0].counted == 3
+    await shop.stock.wait((await shop.client.put_item("MUG", barcodes=[])).version)
+    assert b"No item has the code" in (await shop.post(COUNT, code="BOX-1")).body
 
 
 async def test_page_escapes_user_text(shop):

@@ -34,6 +34,7 @@ async def overview(visit: Visit) -> Response:
     show = next((each for each in _SELECTIONS if each == visit.query.get("show")), _SELECTIONS[0])
     pages = max(1, -(-totals[show] // ROWS))
     page = min(max(1, visit.number("page")), pages)
+    items = copy.find(text, show, (page - 1) * ROWS, ROWS)[1]
     return visit.render(
         "overview",
         copy=copy,
@@ -42,7 +43,8 @@ async def overview(visit: Visit) -> Response:
         totals=totals,
         page=page,
         pages=pages,
-        items=copy.find(text, show, (page - 1) * ROWS, ROWS)[1],
+        items=items,
+        any_waiting=any(level.waiting for item in items for level in copy.levels(item.sku)),
         recent=list(islice((each for each in copy.recent() if each.lines), RECENT)),
     )
 

@@ -45,7 +45,7 @@ async def stocktake(visit: Visit) -> Response:
     if visit.is_unchanged(copy.counted_at):
         return visit.not_modified()
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
-    lines = sorted(count.lines, key=lambda line: not line.variance)
+    lines = sorted(count.lines, key=lambda line: line.superseded or not line.variance)
     pages = max(1, -(-len(lines) // ROWS))
     page = min(max(1, visit.number("page")), pages)
     return visit.render(
@@ -109,7 +109,13 @@ async def _record(visit: Visit, number: int, item: Item) -> None:
             _("{sku} is measured in {unit}: enter the total.", sku=item.sku, unit=item.unit)
         )
     lines = (await client.get_count(number)).lines
-    counted = next((line.counted for line in lines if line.sku == item.sku), 0)
+    line = next((line for line in lines if line.sku == item.sku), None)
+    if line is not None and line.superseded:
+        # Adding one would record the outdated quantity as a new count.
+        raise FormError(
+            _("Not counted: the line for {sku} is superseded. Enter a new total.", sku=item.sku)
+        )
+    counted = 0 if line is None else line.counted
     # A retried scan computes a different total, so its key is rejected as reused. That means the
     # scan was already counted.
     with suppress(IdempotencyKeyReused):
