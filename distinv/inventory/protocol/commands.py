@@ -37,6 +37,7 @@ from distinv.inventory.protocol.declarations import (
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import (
     LIMITS,
+    check_bound,
     check_delta,
     check_field,
     check_level,
@@ -567,7 +568,7 @@ class Sourcing(ArrayStruct, frozen=True):
     def check(self, lines: tuple[LineRow, ...], location: str, limits: Limits) -> None:
         _check_lines(lines, limits, check_quantity)
         check_location(location, limits)
-        check_level(self.keep, limits)
+        check_bound("keep", self.keep, limits)
         if self.locations is None:
             return
         if not self.locations or location != MAIN:
@@ -692,7 +693,7 @@ class Backorder(BaseOperation, frozen=True, tag=28):
         _check_lines(self.lines, limits, check_quantity)
         check_location(self.location, limits)
         if self.at_most is not None:
-            check_level(self.at_most, limits)
+            check_bound("at_most", self.at_most, limits)
 
     def touches(self) -> Sequence[Target]:
         return _stock_of(self.lines, self.location, 0)

@@ -145,6 +145,7 @@ class Reason(IntEnum):
     BARCODE_TEXT = 92
     EMPTY_BARCODE = 93
     TOO_MANY_BARCODES = 94
+    BOUND = 95
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -341,6 +342,7 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         InvalidRequest,
         "A barcode must be a string of at most {} characters, not {}.",
     ),
+    Reason.BOUND: (InvalidQuantity, "{} must be an int from 0 to {}."),
     Reason.EMPTY_BARCODE: (InvalidRequest, "A barcode must not be blank."),
     Reason.TOO_MANY_BARCODES: (InvalidRequest, "An item can have at most {} barcodes."),
 }

@@ -71,6 +71,12 @@ def check_delta(value: object, limits: Limits = LIMITS) -> None:
         raise error_of(Reason.DELTA, limits.quantity_max, _show(value))
 
 
+def check_bound(name: str, value: object, limits: Limits = LIMITS) -> None:
+    """Raise InvalidQuantity unless the argument `name` is a possible stock level."""
+    if type(value) is not int or not 0 <= value <= limits.level_max:
+        raise error_of(Reason.BOUND, name, limits.level_max)
+
+
 def check_level(value: object, limits: Limits = LIMITS) -> None:
     """Raise InvalidQuantity unless `value` is a valid stock level."""
     if type(value) is not int or not 0 <= value <= limits.level_max:
