@@ -15,7 +15,7 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import show_lines
 from distinv.cli.progress import showing_progress
-from distinv.cli.stock import seq_or_time
+from distinv.cli.times import seq_or_time
 
 
 def add_to(commands: Commands) -> None:

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Literal
 
 from distinv.cli.files import add_reading, run_import
 from distinv.cli.inventory import (
+    LEVEL_COLUMNS,
     add_command,
     add_limit,
     add_local,
     add_metadata,
+    lines_of,
     metadata_of,
-    parse_line,
     read_options_of,
     read_pages,
     show,
@@ -20,13 +21,16 @@ from distinv.cli.inventory import (
 )
 from distinv.cli.options import Commands, add_client, count, with_client
 from distinv.cli.output import show_lines
+from distinv.cli.times import exact_time
 from distinv.errors import InsufficientStock
 
 if TYPE_CHECKING:
     from distinv.model import Count
 
 _COLUMNS = ("id", "location", "state", "created_at", "reference", "version")
-_LINE_COLUMNS = ("sku", "expected", "counted", "variance")
+_LINE_COLUMNS = ("sku", "expected", "counted", "variance", "superseded")
+_OUTDATED = "The stocktake would remove"
+"""Start of the message for a stocktake that would make the stock negative."""
 
 
 def add_to(commands: Commands) -> None:
@@ -37,17 +41,30 @@ def add_to(commands: Commands) -> None:
     opened = add_command(steps, "open", _open, "start a stocktake of one location")
     opened.add_argument("--location", default="main", help="location to count")
     add_metadata(opened)
-    record = add_command(
-        steps, "record", _record, "record counted quantities (do this right after counting)"
-    )
-    _add_id(record)
-    record.add_argument(
-        "line",
-        nargs="+",
-        metavar="SKU=COUNTED",
-        help="an item and its counted quantity, which may be 0",
-    )
-    add_metadata(record)
+    for name, text in (
+        ("record", "record counted quantities (do this right after counting)"),
+        ("add", "add to counted quantities, for a SKU that is on several shelves"),
+    ):
+        record = add_command(steps, name, _record, text)
+        _add_id(record)
+        record.add_argument(
+            "line",
+            nargs="+",
+            metavar="SKU=COUNTED",
+            help="an item and its counted quantity, which may be 0",
+        )
+        record.add_argument(
+            "--occurred-at",
+            metavar="TIME",
+            type=exact_time,
+            help="time of the count, if the stock has not moved since (default: now)",
+        )
+        record.set_defaults(add=name == "add")
+        add_metadata(record)
+    removed = add_command(steps, "remove", _remove, "remove lines, leaving their stock unchanged")
+    _add_id(removed)
+    removed.add_argument("sku", nargs="+", metavar="SKU", help="item whose line to remove")
+    add_metadata(removed)
     reading = steps.add_parser(
         "import",
         help="record counted quantities or scans from a file",
@@ -63,6 +80,13 @@ def add_to(commands: Commands) -> None:
     shown = add_command(steps, "show", _show, "compare counted and expected quantities")
     _add_id(shown)
     add_local(shown)
+    uncounted = add_command(
+        steps, "uncounted", _uncounted, "list the stock that is not counted yet"
+    )
+    _add_id(uncounted)
+    uncounted.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
+    add_limit(uncounted)
+    add_local(uncounted)
     listed = add_command(steps, "list", _list, "list stocktakes, including closed ones")
     add_limit(listed)
     add_local(listed)
@@ -98,11 +122,22 @@ def _open(options: argparse.Namespace) -> int:
 
 
 def _record(options: argparse.Namespace) -> int:
-    lines = [parse_line(text) for text in options.line]
+    lines = lines_of(options)
     recorded = with_client(
-        options, lambda client: client.record_count(options.count, lines, **metadata_of(options))
+        options,
+        lambda client: client.record_count(
+            options.count, lines, add=options.add, **metadata_of(options)
+        ),
     )
     return show(options, {"count": options.count, "lines": recorded}, _LINE_COLUMNS, recorded)
+
+
+def _remove(options: argparse.Namespace) -> int:
+    receipt = with_client(
+        options,
+        lambda client: client.remove_from_count(options.count, options.sku, **metadata_of(options)),
+    )
+    return show_receipt(options, receipt)
 
 
 def _import(options: argparse.Namespace) -> int:
@@ -114,6 +149,16 @@ def _show(options: argparse.Namespace) -> int:
         options, lambda client: client.get_count(options.count, **read_options_of(options))
     )
     return show(options, found, _LINE_COLUMNS, found.lines, title=_title(found))
+
+
+def _uncounted(options: argparse.Namespace) -> int:
+    rows, seq = read_pages(
+        options,
+        lambda client, after, limit: client.list_uncounted(
+            options.count, options.prefix, after, limit, **read_options_of(options)
+        ),
+    )
+    return show(options, {"levels": rows, "as_of": seq}, LEVEL_COLUMNS, rows)
 
 
 def _title(found: Count) -> str:
@@ -139,10 +184,13 @@ def _apply(options: argparse.Namespace) -> int:
             ),
         )
     except InsufficientStock as rejection:
-        rejection.add_note(
-            "The remaining units are reserved; use --release-held to release the newest "
-            "reservations."
-        )
+        if not str(rejection).startswith(_OUTDATED):
+            rejection.add_note(
+                "The remaining units are reserved; use --release-held to release the newest "
+                "reservations."
+            )
+        elif others := [repr(each.sku) for each in rejection.shortages[1:]]:
+            rejection.add_note(f"The same applies to {', '.join(others)}.")
         raise
     return show_receipt(options, receipt)
 

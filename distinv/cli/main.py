@@ -64,8 +64,14 @@ _GROUPS = {
         *("items", "locations", "receive", "ship", "adjust", "transfer", "reverse"),
         *("reorder-point", "count", "import", "export"),
     ),
-    "query the stock": ("level", "levels", "low-stock", "ledger", "watch", "digest", "resolve"),
-    "manage reservations": ("reserve", "extend", "commit", "release", "fulfill", "reservations"),
+    "query the stock": (
+        *("level", "levels", "available", "low-stock"),
+        *("ledger", "watch", "digest", "resolve"),
+    ),
+    "manage reservations": (
+        *("reserve", "backorder", "amend", "extend"),
+        *("commit", "release", "fulfill", "reservations"),
+    ),
     "control access": ("keygen", "key", "credential", "revoke", "whoami"),
     "maintain and recover a cluster": (
         *("promote", "remove", "leave", "hand-over"),

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from shlex import quote
 from typing import Any
 
@@ -13,6 +16,7 @@ from distinv.errors import (
     LogUnavailable,
     NotFound,
     OutcomeUnknown,
+    QuantityExceeded,
     Rejected,
     ReservationExpired,
     Unavailable,
@@ -37,8 +41,12 @@ _ADVICE: dict[type[DistinvError], str] = {
 _TYPED = {
     "with put_item": "with `distinv items put`",
     "with put_location": "with `distinv locations put`",
+    "Use release to cancel": "Use `distinv release` to cancel",
+    "with location or restock=False": "with --location or --no-restock",
+    "or remove its line.": "or remove its line with `distinv count remove`.",
 }
 """Maps Python method names in error messages to the equivalent CLI commands."""
+_OMITTED_LINES = re.compile(r"and (\d+) more\.$")
 
 
 class ServerStopped(DistinvError):
@@ -58,6 +66,16 @@ def exit_status(error: DistinvError) -> int:
     return USAGE_ERROR
 
 
+@contextmanager
+def advising(kind: type[DistinvError], advice: str) -> Iterator[None]:
+    """Add advice to any error of this type that the block raises."""
+    try:
+        yield
+    except kind as error:
+        error.add_note(advice)
+        raise
+
+
 def describe(error: DistinvError) -> dict[str, Any]:
     """Return the error as a JSON object whose `message` is one line, including any advice."""
     fields = plain_error(error)
@@ -65,7 +83,7 @@ def describe(error: DistinvError) -> dict[str, Any]:
 
 
 def _message(error: DistinvError) -> str:
-    text = str(error)
+    text = _with_every_line(error) if isinstance(error, QuantityExceeded) else str(error)
     for note in getattr(error, "__notes__", ()):
         text += f". {note}" if text[-1:].isalnum() else f" {note}"
     text = " ".join(text.split())
@@ -79,3 +97,15 @@ def _message(error: DistinvError) -> str:
     if isinstance(error, WatchCompacted) and error.oldest_token:
         text += f" The oldest token is {error.oldest_token}."
     return text
+
+
+def _with_every_line(error: QuantityExceeded) -> str:
+    """Return the error's message, including the lines that the library omits for brevity."""
+    text = str(error)
+    if (omitted := _OMITTED_LINES.search(text)) is None:
+        return text
+    rest = [
+        f"{each.requested} of {each.sku!r} at {each.location!r} requested, {each.available} left"
+        for each in error.shortages[-int(omitted[1]) :]
+    ]
+    return f"{text[: omitted.start()]}{'; '.join(rest)}."

@@ -19,7 +19,7 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import say, show_lines
 from distinv.cli.progress import showing_progress
-from distinv.cli.stock import seq_or_time
+from distinv.cli.times import seq_or_time
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:

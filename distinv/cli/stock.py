@@ -5,21 +5,26 @@ from __future__ import annotations
 import argparse
 import sys
 import warnings
-from datetime import datetime
 from typing import TYPE_CHECKING
 
 from distinv.cli.inventory import (
     LEVEL_COLUMNS,
     add_command,
+    add_keep,
     add_limit,
+    add_lines,
     add_local,
     add_metadata,
+    add_sourcing,
+    add_timing,
+    lines_of,
     metadata_of,
-    parse_line,
+    names,
     read_options_of,
     read_pages,
     show,
     show_receipt,
+    sourcing_of,
 )
 from distinv.cli.options import (
     Commands,
@@ -31,16 +36,18 @@ from distinv.cli.options import (
     with_partitions,
 )
 from distinv.cli.output import say, show_lines
-from distinv.errors import InvalidRequest
+from distinv.cli.problems import advising
+from distinv.cli.times import seq_or_time
+from distinv.errors import InvalidRequest, QuantityExceeded
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
     from distinv.model import Cursor, Item, LedgerEntry, Location, Page, Receipt
 
-_ITEM_COLUMNS = ("sku", "name", "unit", "scale", "discontinued", "version")
+_ITEM_COLUMNS = ("sku", "name", "unit", "scale", "discontinued", "barcodes", "version")
 _LEDGER_COLUMNS = (
     *("seq", "at", "sku", "location", "delta", "on_hand_after", "kind", "reason", "reference"),
-    *("actor", "note"),
+    *("actor", "note", "occurred_at"),
 )
 
 
@@ -54,15 +61,19 @@ def add_to(commands: Commands) -> None:
 
 
 def _add_catalog(commands: Commands) -> None:
-    items = add_command(commands, "items", _items, "list, create, update, show or delete items")
+    items = add_command(
+        commands, "items", _items, "list, create, update, show, find or delete items"
+    )
     items.add_argument(
         "action",
         nargs="?",
-        choices=("list", "put", "show", "delete"),
+        choices=("list", "put", "show", "find", "delete"),
         default="list",
-        help="action to perform (`put` creates or updates an item)",
+        help="action to perform (`put` creates or updates an item, and `find` looks up a barcode)",
     )
-    items.add_argument("sku", metavar="SKU", nargs="?", help="item to put, show or delete")
+    items.add_argument(
+        "sku", metavar="SKU", nargs="?", help="item to put, show or delete, or barcode to find"
+    )
     items.add_argument(
         "--prefix", default="", help="with list, only SKUs that start with this prefix"
     )
@@ -75,6 +86,18 @@ def _add_catalog(commands: Commands) -> None:
         "--scale",
         type=whole,
         help="with put, the decimal places of a quantity (default: 0 for a new item)",
+    )
+    barcodes = items.add_mutually_exclusive_group()
+    barcodes.add_argument(
+        "--barcode",
+        dest="barcodes",
+        metavar="CODE",
+        action="append",
+        help="with put, a barcode of the item; repeat the option to give all of them, because they "
+        "replace the existing ones (default: unchanged)",
+    )
+    barcodes.add_argument(
+        "--no-barcodes", action="store_true", help="with put, remove all barcodes of the item"
     )
     items.add_argument(
         "--discontinued",
@@ -140,6 +163,18 @@ def _add_queries(commands: Commands) -> None:
     )
     add_limit(levels)
     add_local(levels)
+    available = add_command(
+        commands, "available", _available, "show how many units of a SKU can be sold"
+    )
+    available.add_argument("sku", metavar="SKU", help="item to show")
+    available.add_argument(
+        "--locations",
+        metavar="NAME,…",
+        type=names,
+        help="count only these locations (default: all sellable locations)",
+    )
+    add_keep(available)
+    add_local(available)
     ledger = add_command(
         commands, "ledger", _ledger, "show the history of stock movements", needs_cluster=False
     )
@@ -178,42 +213,48 @@ def _add_moves(commands: Commands) -> None:
         ("adjust", "correct the stock by positive or negative quantities"),
     ):
         parser = add_command(commands, name, _move, text)
-        parser.add_argument(
-            "line", nargs="+", metavar="SKU=QUANTITY", help="an item and its quantity"
-        )
-        parser.add_argument("--location", default="main", help="location of the stock")
+        add_lines(parser, "an item and its quantity")
+        if name == "ship":
+            add_sourcing(parser)
+        else:
+            parser.add_argument("--location", default="main", help="location of the stock")
         parser.set_defaults(move=name)
+        add_timing(parser)
         add_metadata(parser)
     transfer = add_command(
         commands, "transfer", _transfer, "move stock from one location to another"
     )
-    transfer.add_argument(
-        "line", nargs="+", metavar="SKU=QUANTITY", help="an item and its quantity"
-    )
+    add_lines(transfer, "an item and its quantity")
     transfer.add_argument(
         "--from", dest="source", metavar="LOCATION", required=True, help="source location"
     )
     transfer.add_argument(
         "--to", dest="destination", metavar="LOCATION", required=True, help="destination location"
     )
+    add_timing(transfer)
     add_metadata(transfer)
     reverse = add_command(
-        commands, "reverse", _reverse, "undo the stock movements of an earlier command"
+        commands, "reverse", _reverse, "take back sold goods, or undo a mistaken command"
     )
     reverse.add_argument(
         "seq", metavar="SEQ", type=count, help="seq of the command, as shown in the ledger"
     )
+    add_lines(
+        reverse, "an item and the quantity to reverse (default: all that remains)", required=False
+    )
+    goods = reverse.add_mutually_exclusive_group()
+    goods.add_argument(
+        "--location",
+        help="location that receives the goods of a sale, such as a quarantine (default: the "
+        "locations that they left)",
+    )
+    goods.add_argument(
+        "--no-restock",
+        action="store_true",
+        help="record the return of a sale without adding the goods to the stock",
+    )
+    add_timing(reverse)
     add_metadata(reverse)
-
-
-def seq_or_time(text: str) -> int | datetime:
-    """Parse a seq or an ISO 8601 time. A time without a zone is local time."""
-    try:
-        return int(text) if text.isdigit() else datetime.fromisoformat(text).astimezone()
-    except ValueError:
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is neither a seq nor a time such as 2026-01-31T08:00"
-        ) from None
 
 
 # --- handlers ---------------------------------------------------------------------------------
@@ -226,6 +267,14 @@ def _needed(value: str | None, what: str, options: argparse.Namespace) -> str:
 
 
 def _items(options: argparse.Namespace) -> int:
+    if options.action != "put" and (options.barcodes or options.no_barcodes):
+        raise InvalidRequest(
+            "barcodes can be set only with put; to look one up, run `distinv items find CODE`"
+        )
+    if options.action == "find":
+        code = _needed(options.sku, "a barcode", options)
+        found = with_client(options, lambda client: client.find_items(code))
+        return show(options, {"items": found}, _ITEM_COLUMNS, found)
     if options.action == "list":
         rows, seq = read_pages(
             options, lambda client, after, limit: client.list_items(options.prefix, after, limit)
@@ -252,6 +301,7 @@ async def _item(client: InventoryClient, options: argparse.Namespace, sku: str) 
         name=options.name,
         unit=options.unit,
         scale=options.scale,
+        barcodes=[] if options.no_barcodes else options.barcodes,
         discontinued=options.discontinued,
         if_version=options.if_version,
         **metadata_of(options),
@@ -320,9 +370,19 @@ def _levels(options: argparse.Namespace) -> int:
     return show(options, {"levels": rows, "as_of": seq}, LEVEL_COLUMNS, rows)
 
 
+def _available(options: argparse.Namespace) -> int:
+    units = with_client(
+        options,
+        lambda client: client.available(
+            options.sku, locations=options.locations, keep=options.keep, **read_options_of(options)
+        ),
+    )
+    return show_lines(options, {"sku": options.sku, "available": units}, units)
+
+
 def _ledger(options: argparse.Namespace) -> int:
-    names = ("sku", "location", "reference", "since", "newest_first")
-    filters = {name: getattr(options, name) for name in names} | read_options_of(options)
+    fields = ("sku", "location", "reference", "since", "newest_first")
+    filters = {name: getattr(options, name) for name in fields} | read_options_of(options)
     archived_to = 0
 
     async def read(client: InventoryClient, after: Cursor | None, limit: int) -> Page[LedgerEntry]:
@@ -374,18 +434,19 @@ def _finish_orders(options: argparse.Namespace) -> int:
 
 
 def _move(options: argparse.Namespace) -> int:
-    lines = [parse_line(text) for text in options.line]
-    metadata = metadata_of(options)
+    lines, metadata = lines_of(options), metadata_of(options)
 
     async def work(client: InventoryClient) -> Receipt:
-        command = {"receive": client.receive, "ship": client.ship, "adjust": client.adjust}
-        return await command[options.move](lines, location=options.location, **metadata)
+        if options.move == "ship":
+            return await client.ship(lines, **sourcing_of(options), **metadata)
+        command = client.receive if options.move == "receive" else client.adjust
+        return await command(lines, location=options.location, **metadata)
 
     return show_receipt(options, with_client(options, work))
 
 
 def _transfer(options: argparse.Namespace) -> int:
-    lines = [parse_line(text) for text in options.line]
+    lines = lines_of(options)
     receipt = with_client(
         options,
         lambda client: client.transfer(
@@ -399,8 +460,19 @@ def _reverse(options: argparse.Namespace) -> int:
     from distinv.api.backend import backend_of
     from distinv.files.undo import check_not_undone
 
+    lines = lines_of(options) or None
+
     async def reverse(client: InventoryClient) -> Receipt:
         await check_not_undone(backend_of(client), options.seq)
-        return await client.reverse(options.seq, **metadata_of(options))
+        return await client.reverse(
+            options.seq,
+            lines,
+            location=options.location,
+            restock=not options.no_restock,
+            **metadata_of(options),
+        )
 
-    return show_receipt(options, with_client(options, reverse))
+    advice = "Nothing was changed; omit the lines to reverse all that remains."
+    with advising(QuantityExceeded, advice):
+        receipt = with_client(options, reverse)
+    return show_receipt(options, receipt)

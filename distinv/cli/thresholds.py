@@ -17,6 +17,7 @@ from distinv.cli.inventory import (
     show_receipt,
 )
 from distinv.cli.options import Commands, with_client
+from distinv.errors import InvalidRequest
 
 _COLUMNS = ("sku", "available", "reorder_point")
 
@@ -68,4 +69,6 @@ def _parse_point(text: str) -> tuple[str, int | None]:
     if equals and point == "none":
         return sku, None
     line = parse_line(text)
+    if line.location is not None:
+        raise InvalidRequest(f"a reorder point covers all locations; omit @{line.location}")
     return line.sku, line.quantity

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from anyio import CancelScope
 
     from distinv.client.client import InventoryClient
-    from distinv.model import Change, Progress
+    from distinv.model import Change, ChangeLine, Progress
 
 _COLUMNS = {
     "at": "2026-01-31 08:00:00",
@@ -50,7 +50,7 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--kind",
         metavar="KIND,…",
-        help="show only these kinds of change, such as ship,expire,low_stock",
+        help="show only these kinds of change, such as ship,low_stock,backorder_ready",
     )
     parser.add_argument(
         "--after",
@@ -146,7 +146,6 @@ def _add(table: RunningTable, change: Change | Progress) -> None:
         table.add(None, change.seq, "progress")
         return
     head = change.at, change.seq, change.kind
-    about = ", ".join(map(_about, change.subjects))
     reference = change.reference or getattr(change.subject, "reference", None)
     lines = {(line.sku, line.location): line for line in change.lines}
     last = {(entry.sku, entry.location): entry for entry in change.entries}
@@ -155,14 +154,31 @@ def _add(table: RunningTable, change: Change | Progress) -> None:
         # `available` is only known for the state after the whole command.
         is_final = entry is last[key] and entry.on_hand_after == lines[key].on_hand
         numbers = entry.delta, entry.on_hand_after, lines[key].available if is_final else None
+        about = _about_level(change, lines[key])
         table.add(entry.at, entry.seq, entry.kind, *key, *numbers, entry.reference, about)
     for key, line in lines.items():
         if key not in last:
-            table.add(*head, *key, line.delta, line.on_hand, line.available, reference, about)
+            numbers = line.delta, line.on_hand, line.available
+            table.add(*head, *key, *numbers, reference, _about_level(change, line))
     for each in () if change.lines else change.subjects:
         sku = each.sku if isinstance(each, Item | LowStock) else None
         available = each.available if isinstance(each, LowStock) else None
         table.add(*head, sku, None, None, None, available, reference, _about(each))
+
+
+def _about_level(change: Change, line: ChangeLine) -> str:
+    """Name a change's subjects, and the units of one level that have been shipped or wait."""
+    from distinv.model import Reservation
+
+    parts = []
+    for subject in change.subjects:
+        parts.append(_about(subject))
+        for each in subject.fulfilled if isinstance(subject, Reservation) else ():
+            if (each.sku, each.location) == (line.sku, line.location):
+                parts.append(f"{each.quantity} fulfilled")
+    if line.waiting:
+        parts.append(f"{line.waiting} waiting")
+    return ", ".join(parts)
 
 
 def _about(subject: object) -> str:

@@ -41,6 +41,9 @@ def test_completion_script_has_valid_syntax(
     [
         (["stat"], "status"),
         (["status", "--dig"], "--digest"),
+        (["backo"], "backorder"),
+        (["count", "unc"], "uncounted"),
+        (["reverse", "--no-r"], "--no-restock"),
         (["key", ""], "add use drop"),
         (["credential", "till-7", "--key", "FOLDER/sho"], "FOLDER/shop.key"),
         (["serve", "--data", "FOLDER/no"], "FOLDER/node"),

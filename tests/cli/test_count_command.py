@@ -27,7 +27,13 @@ def test_count_apply_preserves_sales_made_after_counting(shop: CommandLine) -> N
         f"stocktake {number} at main is open: distinv count record {number} SKU=COUNTED …\n"
     )
     recorded = shop("count", "record", number, "cnt-1=8", "cnt-2=0", "--json").json
-    assert recorded["lines"][0] == {"sku": "cnt-1", "counted": 8, "expected": 10, "variance": -2}
+    assert recorded["lines"][0] == {
+        "sku": "cnt-1",
+        "counted": 8,
+        "expected": 10,
+        "variance": -2,
+        "superseded": False,
+    }
     assert shop("ship", "cnt-1=3").status == 0
     title, head, _, *rows = shop("count", "show", number).out.splitlines()
     assert title == f"stocktake {number} at main is open"

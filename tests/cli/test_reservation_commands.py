@@ -121,7 +121,7 @@ def test_reservations_can_be_filtered(shop: CommandLine) -> None:
         (("commit",), 2, "required: ID"),
         (("commit", "order-1"), 2, "'order-1' is not a whole number of at least 1"),
         (("release", "1000000"), 1, "1000000: list reservations with `distinv reservations`."),
-        (("reservations", "--state", "lost"), 2, "released, expired, not 'lost'"),
+        (("reservations", "--state", "lost"), 2, "released, expired, waiting, not 'lost'"),
     ],
 )
 def test_reservation_commands_report_invalid_arguments(

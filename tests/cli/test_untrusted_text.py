@@ -56,16 +56,18 @@ TABLES = {
     "adjust": ("adjust", "{}=-1", "--location", "{}"),
     "transfer": ("transfer", "{}=1", "--from", "{}", "--to", "main"),
     "reserve": ("reserve", "{}=1", "--location", "{}", "--reference", "{}"),
+    "backorder": ("backorder", "{}=1", "--location", "{}", "--reference", "{}"),
     "reservations": ("reservations", "--reference", "{}"),
     "low-stock": ("low-stock",),
     "ledger": ("ledger", "--reference", "{}"),
     "watch": ("watch", "--after", "0", "--limit", "1", "--prefix", "{}"),
 }
 """Commands that print tables, with `{}` wherever a name can be given."""
-BY_NUMBER = {"extend", "commit", "release", "fulfill", "reverse", "count", "resolve"}
+BY_NUMBER = {"amend", "extend", "commit", "release", "fulfill", "reverse", "count", "resolve"}
 """Commands that take an id or a key, and print the same receipts and tables."""
 NO_NAMES = {
     "reorder-point",
+    "available",
     "digest",
     "export",
     "import",
@@ -114,9 +116,25 @@ def test_tables_sanitize_untrusted_names(name: str, shop: CommandLine, output: s
     if output == "file":  # On a terminal, `top` would keep drawing until Ctrl-C.
         check(shop("top", name), name)
     opened = shop("count", "open", "--location", name, "--json").json["id"]
+    check(shop("count", "uncounted", str(opened)), name)
     for step in (("record", str(opened), f"{name}=7"), ("show", str(opened)), ("list",)):
         check(shop("count", *step), name)
     shop("count", "discard", str(opened))
+
+
+def test_notices_and_barcodes_sanitize_untrusted_names(shop: CommandLine) -> None:
+    sku = f"late {ESCAPE}"
+    check(shop("items", "put", sku, "--barcode", ESCAPE), ESCAPE)
+    check(shop("items", "find", ESCAPE), ESCAPE)
+    first, second = (str(shop("count", "open", "--json").json["id"]) for _ in range(2))
+    for number in (first, second):
+        check(shop("count", "add", number, f"{sku}=5"), ESCAPE)
+    shop("count", "apply", second)
+    check(shop("count", "apply", first), ESCAPE)
+    check(shop("receive", f"{sku}=1", "--occurred-at", "2020-01-01T08:00"), ESCAPE)
+    order = str(shop("reserve", f"{sku}=1", "--json").json["id"])
+    check(shop("amend", order, f"{sku}=2"), ESCAPE)
+    check(shop("fulfill", order, f"{sku}=3"), ESCAPE, status=1)
 
 
 @pytest.mark.parametrize("name", NAMES)
