@@ -88,6 +88,12 @@ class Backend(ABC):
     async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result."""
 
+    async def query_fully(self, prepared: PreparedQuery[T]) -> T:
+        """Run a query and its continuations, and return the final result."""
+        while isinstance(found := await self.query(prepared), PreparedQuery):
+            prepared = found
+        return found
+
     async def query_page(
         self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
     ) -> Page[T]:

@@ -16,6 +16,7 @@ from contextlib import (
     contextmanager,
     suppress,
 )
+from datetime import datetime
 from functools import partial
 from typing import Any, Literal, ParamSpec, TypeVar, Unpack
 
@@ -56,17 +57,20 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         prefix: str = "",
         location: str | None = None,
         below: int | None = None,
+        *,
+        at: int | datetime | None = None,
         **options: Unpack[ReadOptions],
     ) -> AsyncIterator[Level]:
         """Iterate over all stock levels, sorted by SKU and location.
 
         The levels are fetched one page at a time. Each page is a consistent snapshot, but the stock
-        may change between pages. Use `export` for a snapshot of all levels.
+        may change between pages. Use `at` or `export` for a snapshot of all levels.
 
         Args:
             prefix: Include only SKUs that start with this prefix.
             location: Include only levels at this location.
             below: Include only levels with fewer than this many units available.
+            at: Read the stock as it was at this seq or time, as for `list_levels`.
             **options: See `ReadOptions`. They apply to each page.
 
         Raises:
@@ -80,7 +84,7 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             after = None if page is None else page.next
             if page is None or after is not None:
                 prepared = query_builders.list_levels(
-                    prefix, location, below, after, PAGE_ROWS, **options
+                    prefix, location, below, after, PAGE_ROWS, at=at, **options
                 )
                 page = await self._backend.query(prepared)
                 return page
@@ -313,6 +317,7 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         format: Literal["csv", "jsonl", "xlsx"] = "csv",
         for_excel: bool = False,
         separator: str | None = None,
+        at: int | datetime | None = None,
     ) -> ExportReport:
         """Write a consistent snapshot of all levels or all items to a file.
 
@@ -331,19 +336,24 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
                 descriptive columns.
             separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
                 decimal comma.
+            at: Export the levels as they were at this seq or time, as for `list_levels`.
 
         Returns:
             A report with the number of rows, the seq and the digest.
 
         Raises:
             StorageError: The file cannot be written.
-            InvalidRequest: The options conflict, or the format cannot represent the data.
+            InvalidRequest: The options conflict, the format cannot represent the data, or the
+                history does not include `at`.
         """
-        from distinv.files.exporting import ConsistentExport  # `files` is loaded on first use.
+        from distinv.files import exporting  # `files` is loaded on first use.
 
-        return await self._backend.export(
-            partial(ConsistentExport, path, what, format, for_excel=for_excel, separator=separator)
+        open_export = partial(
+            exporting.ConsistentExport, path, what, format, for_excel=for_excel, separator=separator
         )
+        if at is None:
+            return await self._backend.export(open_export)
+        return await exporting.export_past(self._backend, open_export, at)
 
 
 def _blocking_iterator(method: Method[P, AsyncIterator[T]]) -> Method[P, Iterator[T]]:

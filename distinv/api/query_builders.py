@@ -24,6 +24,7 @@ from distinv.api.arguments import (
     time_us_of,
 )
 from distinv.api.binding import AsyncMethod, blocking, described_as, value_type
+from distinv.api.past_arguments import moment_of, pinning_cursor, split_cursor
 from distinv.api.values import (
     Resolution,
     class_of,
@@ -92,7 +93,11 @@ def checked(options: ReadOptions) -> ReadOptions:
 
 
 class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
-    """A validated query, with the function that converts its response to a value of type T."""
+    """A validated query, with the function that converts its response to a value of type T.
+
+    If a query can need several requests, that function returns the next `PreparedQuery` until the
+    value is known. Run such a query with `Backend.query_fully`.
+    """
 
     query: queries.Query
     read: Callable[[Any], T_co]
@@ -115,12 +120,20 @@ class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
             raise InvalidRequest("The server's response has an unexpected type.") from None
 
 
-def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> PreparedQuery[Level]:
+def level(
+    sku: str,
+    location: str = MAIN,
+    *,
+    at: int | datetime | None = None,
+    **options: Unpack[ReadOptions],
+) -> PreparedQuery[Level]:
     """Get the stock of one SKU at one location.
 
     Args:
         sku: SKU of the item.
         location: Name of the location.
+        at: Read the stock as it was right after the command with this seq, or at this
+            timezone-aware time. The time refers to booking, not to `occurred_at`.
         **options: See `ReadOptions`.
 
     Returns:
@@ -129,9 +142,23 @@ def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Pre
     Raises:
         UnknownItem: The item does not exist.
         UnknownLocation: The location does not exist.
+        InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
+            exist yet.
     """
+    if at is not None:
+        past = queries.PastLevelQuery(text(sku), text(location), moment_of("at", at))
+        return _past_level(past, options)
     query = queries.LevelsQuery(((text(sku), text(location)),))
     return _prepare(query, options, lambda answer: level_of(answer.levels[0], answer.seq))
+
+
+def _past_level(query: queries.PastLevelQuery, options: ReadOptions) -> PreparedQuery[Level]:
+    def read(answer: queries.PastLevels) -> Any:
+        if answer.levels:
+            return level_of(answer.levels[0], answer.pins[0].seq)
+        return _past_level(msgspec.structs.replace(query, pins=answer.pins), options)
+
+    return _prepare(query, options, read)
 
 
 def levels(
@@ -275,9 +302,14 @@ def list_levels(
     below: int | None = None,
     after: Cursor | None = None,
     limit: int = 100,
+    *,
+    at: int | datetime | None = None,
     **options: Unpack[ReadOptions],
 ) -> PreparedQuery[Page[Level]]:
     """List stock levels, sorted by SKU and location.
+
+    With `at`, all pages show the same moment, and a page before the last may be short or empty.
+    Items and locations that have since been deleted are listed if they had stock or backorders.
 
     Args:
         prefix: List only SKUs that start with this prefix.
@@ -285,21 +317,44 @@ def list_levels(
         below: List only levels with fewer than this many units available.
         after: Start after this cursor, which is the previous page's `next` or a SKU.
         limit: Maximum number of levels in the page, up to 1,000.
+        at: Read the stock as it was right after the command with this seq, or at this
+            timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
+            this must be a time.
         **options: See `ReadOptions`.
 
     Raises:
         UnknownLocation: The location does not exist.
+        InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
+            exist yet.
     """
+    cursor, pins = split_cursor(after)
     query = queries.LevelListQuery(
-        text(prefix),
-        text(location),
-        exact_int(below),
-        None if after is None else level_cursor(after),
-        exact_int(limit),
+        text(prefix), text(location), exact_int(below), cursor, exact_int(limit)
     )
+    if at is not None:
+        past = queries.PastLevelListQuery(query, moment_of("at", at), pins)
+        return _prepare(past, options, _past_page)
+    if pins:
+        raise InvalidRequest("`after` belongs to a listing with `at`. Pass `at` for every page.")
     return _prepare_page(
         query, options, lambda page: [level_of(row, page.seq) for row in page.levels]
     )
+
+
+def _past_page(page: queries.PastLevels) -> Page[Level]:
+    # A page that is merged from partitions has no position of its own.
+    as_of = min(page.seq, page.pins[0].seq)
+    return Page(tuple(level_of(row, as_of) for row in page.levels), pinning_cursor(page), as_of)
+
+
+def past_stock(
+    at: int | datetime, after: Cursor | None, *, with_items: bool
+) -> PreparedQuery[tuple[Page[Level], tuple[ItemRow, ...]]]:
+    """Read a page of all levels at a seq or time, and optionally `PastLevels.items`."""
+    cursor, pins = split_cursor(after)
+    listing = queries.LevelListQuery("", None, None, cursor, LIMITS.page_rows)
+    query = queries.PastLevelListQuery(listing, moment_of("at", at), pins, with_items)
+    return _prepare(query, {}, lambda page: (_past_page(page), page.items))
 
 
 def ledger(
@@ -308,6 +363,7 @@ def ledger(
     location: str | None = None,
     reference: str | None = None,
     since: int | datetime | None = None,
+    until: int | datetime | None = None,
     after: Cursor | None = None,
     limit: int = 100,
     newest_first: bool = False,
@@ -320,14 +376,15 @@ def ledger(
         location: List only entries at this location.
         reference: List only entries with this reference.
         since: List only entries from this seq or timezone-aware time onward.
+        until: List only entries up to and including this seq or timezone-aware time.
         after: Start after this cursor, which is the previous page's `next` or a seq.
         limit: Maximum number of entries in the page, up to 1,000.
         newest_first: List the entries in reverse order.
         **options: See `ReadOptions`.
 
     Raises:
-        InvalidRequest: `since` or `after` refers to history that was lost in a restore or has been
-            archived.
+        InvalidRequest: `since`, `until` or `after` refers to history that was lost in a restore or
+            has been archived, or `until` is a seq that does not exist yet.
     """
     at = isinstance(since, datetime)
     query = queries.LedgerQuery(
@@ -340,6 +397,9 @@ def ledger(
         exact_int(limit),
         bool(newest_first),
     )
+    if until is not None:  # Servers of earlier releases know only the plain query.
+        fields = msgspec.structs.asdict(query)
+        query = queries.LedgerUntilQuery(**fields, until=moment_of("until", until))
 
     def read(page: queries.LedgerPage) -> Page[LedgerEntry]:
         entries = tuple(map(ledger_entry_of, page.entries))
@@ -566,7 +626,7 @@ def _method(build: Callable[P, PreparedQuery[T]]) -> AsyncMethod[P, T]:
     """Turn a query builder into an async method that runs the query and returns its result."""
 
     async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> T:
-        return await self._backend.query(build(*args, **kwargs))
+        return await self._backend.query_fully(build(*args, **kwargs))
 
     method: AsyncMethod[P, T] = described_as(build, query, value_type(build))
     return method

@@ -10,12 +10,16 @@ from __future__ import annotations
 import json
 import os
 import sqlite3
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
+from datetime import datetime
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Literal, TypeAlias, cast
 
+from distinv.api.backend import Backend
+from distinv.api.query_builders import past_stock
 from distinv.errors import InvalidRequest, StorageError
 from distinv.files.cells import check_separator
 from distinv.files.writing import (
@@ -206,6 +210,23 @@ class ConsistentExport:
     def _stock(self) -> Iterator[tuple[str, int]]:
         for sku, group in groupby(self._sorted(), itemgetter(0)):
             yield sku, sum(on_hand for *_, on_hand in group)
+
+
+async def export_past(
+    backend: Backend, open_export: Callable[[], ConsistentExport], at: int | datetime
+) -> ExportReport:
+    """Export the levels at a seq or time. All pages show that moment, so nothing is replayed."""
+    with closing(open_export()) as export:
+        if export.what != "levels":
+            raise InvalidRequest("only levels can be exported at an earlier seq or time, not items")
+        after = None
+        while True:
+            page, items = await backend.query(past_stock(at, after, with_items=export.needs_items))
+            export.describe(items, page.as_of)
+            export.add(page, page.as_of)
+            if (after := page.next) is None:
+                break
+        return await backend.run_blocking(lambda: export.write(page.as_of))
 
 
 def _text_of(item: Item | ItemRow) -> str:

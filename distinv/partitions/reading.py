@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from msgspec.structs import replace
 
-from distinv.errors import InvalidRequest
+from distinv.errors import InvalidRequest, UnknownLocation
 from distinv.inventory.protocol import queries as q
 from distinv.inventory.protocol.declarations import QUERIES, QueryRouting, require_all
 from distinv.inventory.protocol.hashes import digest_of
@@ -28,6 +28,10 @@ from distinv.partitions.routing import (
 
 Parts: TypeAlias = dict[int, q.Query]
 """The query for each partition, by partition number."""
+_NO_SEQ = (
+    "`{}` cannot be a seq, because each partition numbers its commands separately; pass a time "
+    "instead, or {}"
+)
 
 
 def split_query(query: q.Query, count: int) -> Parts:
@@ -52,10 +56,17 @@ def split_query(query: q.Query, count: int) -> Parts:
             limit = min(query.limit + 1, LIMITS.page_rows)
             return dict.fromkeys(everywhere, replace(query, limit=limit))
         case q.LedgerQuery(since_seq=int(), sku=None):
-            raise InvalidRequest(
-                "`since` cannot be a seq, because each partition numbers its commands "
-                "separately; pass a time instead, or specify a SKU"
-            )
+            raise InvalidRequest(_NO_SEQ.format("since", "specify a SKU"))
+        case q.LedgerUntilQuery(until=q.Moment(is_time=False), sku=None):
+            raise InvalidRequest(_NO_SEQ.format("until", "specify a SKU"))
+        case q.PastLevelListQuery(at=q.Moment(is_time=False)):
+            raise InvalidRequest(_NO_SEQ.format("at", "read a single level"))
+        case q.PastLevelListQuery(pins=pins) if pins:
+            if len(pins) != count:
+                raise InvalidRequest(
+                    "`after` must be the `next` cursor of a previous page of this listing"
+                )
+            return {number: replace(query, pins=(pin,)) for number, pin in enumerate(pins, 1)}
         case q.CountsQuery():
             raise InvalidRequest(NO_STOCKTAKES)
     if query.routing is QueryRouting.REJECTED:
@@ -104,6 +115,32 @@ async def _by_barcode(requests: Requests, query: q.BarcodeQuery, parts: Parts) -
 async def _level_list(requests: Requests, query: q.LevelListQuery, parts: Parts) -> q.Levels:
     found = await _query_each(requests, parts)
     return q.Levels(NO_SEQ, *_page(found, query.limit, "levels", "sku", "location"))
+
+
+async def _past_levels(
+    requests: Requests, query: q.PastLevelListQuery, parts: Parts
+) -> q.PastLevels:
+    unknown: list[UnknownLocation] = []
+
+    async def read(number: int) -> Any:
+        try:
+            return await requests.answer(number, parts[number])
+        except UnknownLocation as error:
+            # Only the partitions that had stock at a deleted location remember it. The others have
+            # no levels there, but the cursor needs their positions.
+            unknown.append(error)
+            listing = replace(query.listing, location=None, limit=1)
+            page = await requests.answer(number, replace(query, listing=listing))
+            return replace(page, levels=(), next=None, items=())
+
+    by_number = await gather(parts, read)
+    if len(unknown) == len(parts):
+        raise unknown[0]
+    found = [by_number[number] for number in parts]
+    levels, after = _page(found, query.listing.limit, "levels", "sku", "location")
+    pins = tuple(page.pins[0] for page in found)
+    items = tuple(item for page in found for item in page.items)
+    return q.PastLevels(NO_SEQ, levels, after, pins, items)
 
 
 async def _low_stock(requests: Requests, query: q.LowStockQuery, parts: Parts) -> q.LowStocks:
@@ -180,6 +217,7 @@ _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = 
     q.ItemListQuery: _items,
     q.BarcodeQuery: _by_barcode,
     q.LevelListQuery: _level_list,
+    q.PastLevelListQuery: _past_levels,
     q.LowStockQuery: _low_stock,
     q.LevelsQuery: _levels,
     q.LocationsQuery: _locations,

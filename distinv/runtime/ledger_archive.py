@@ -242,10 +242,12 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
         seq = state.seq if state.archived_before is None else state.archived_before - 1
         entries: list[LedgerEntry] = []
         after = None
+        if type(until := filters.get("until")) is int and seq < until <= state.seq:
+            filters["until"] = seq  # The later entries were not archived in this file.
         while True:
             prepared = query_builders.ledger(after=after, limit=LIMITS.page_rows, **filters)
             assert isinstance(prepared.query, LedgerQuery)
-            page = prepared.read(ledger_page(tables, prepared.query, seq, LIMITS))
+            page = prepared.read(ledger_page(tables, prepared.query, seq, LIMITS, state.skips))
             entries += page
             if (after := page.next) is None or 0 < limit <= len(entries):
                 return Page(tuple(entries[: limit or None]), None, seq, page.archived_to)

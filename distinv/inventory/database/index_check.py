@@ -68,7 +68,7 @@ def _table_problems(
         select = "SELECT 1 FROM keys WHERE key = ? AND seq >= ?"
         if database.execute(select, (use.key, seq)).fetchone() is None:
             yield f"key {use.key!r} of seq {seq} is missing from the key table"
-    for reference in references_of(record):
+    for reference in {effect.about.reference for effect in record.effects} - {""}:
         select = "SELECT 1 FROM ledger_references WHERE reference = ? AND seq = ?"
         if database.execute(select, (reference, seq)).fetchone() is None:
             yield f"seq {seq} is missing from the reference index"

@@ -293,6 +293,81 @@ class BarcodeQuery(BaseQuery, frozen=True, tag=17):
         check_text("A barcode", self.code, limits.sku_chars)
 
 
+class Moment(ArrayStruct, frozen=True):
+    """The moment right after the command with a seq, or after all history up to a log time."""
+
+    value: int
+    is_time: bool
+
+    def check(self) -> None:
+        (_check_signed if self.is_time else _check_position)("A seq or time", self.value)
+
+
+class Search(ArrayStruct, frozen=True):
+    """The progress of an unfinished search through the history of one level."""
+
+    sku: str
+    location: str
+    version: int
+    """Seq of the level's next lines to read."""
+    chain: int
+    """Seq of the level's last stock movement up to `version`, or 0 if none is known."""
+
+
+class Pin(ArrayStruct, frozen=True):
+    """The history position of a `Moment`, which all requests of one listing share."""
+
+    seq: int
+    number: int
+    search: Search | None = None
+
+    def check(self) -> None:
+        links = () if self.search is None else (self.search.version, self.search.chain)
+        for value in (self.seq, self.number, *links):
+            _check_position("A history position", value)
+
+
+@query(right="read", routing=QueryRouting.BY_SKU)
+class PastLevelQuery(BaseQuery, frozen=True, tag=18):
+    """Read a level as it was at a moment. If the result is empty, repeat this with its pin."""
+
+    sku: str
+    location: str
+    at: Moment
+    pins: tuple[Pin, ...] = ()
+
+    def check(self, limits: Limits) -> None:
+        check_sku(self.sku, limits)
+        check_location(self.location, limits)
+        _check_moment(self)
+
+
+@query(right="read", routing=QueryRouting.MERGED)
+class PastLevelListQuery(BaseQuery, frozen=True, tag=19):
+    """List levels as they were at a moment."""
+
+    listing: LevelListQuery
+    at: Moment
+    pins: tuple[Pin, ...] = ()
+    """The pins of the previous page, if any. They take precedence over `at`."""
+    with_items: bool = False
+
+    def check(self, limits: Limits) -> None:
+        self.listing.check(limits)
+        _check_moment(self)
+
+
+@query(right="read", routing=QueryRouting.BY_TIME)
+class LedgerUntilQuery(LedgerQuery, frozen=True, tag=20):
+    """`LedgerQuery`, without the entries after a moment."""
+
+    until: Moment
+
+    def check(self, limits: Limits) -> None:
+        LedgerQuery.check(self, limits)
+        self.until.check()
+
+
 require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:
@@ -463,6 +538,16 @@ class Unknown(ArrayStruct, frozen=True, tag=13):
     locations: tuple[str, ...]
 
 
+class PastLevels(ArrayStruct, frozen=True, tag=14):
+    seq: int
+    levels: tuple[LevelRow, ...]
+    next: tuple[str, str] | None
+    pins: tuple[Pin, ...]
+    """The position that was read. A page that is merged from partitions has one pin for each."""
+    items: tuple[ItemRow, ...] = ()
+    """If requested, the name of each listed item, and its unit and scale at that position."""
+
+
 QueryResult: TypeAlias = (
     Failure
     | Levels
@@ -477,6 +562,7 @@ QueryResult: TypeAlias = (
     | LowStocks
     | History
     | Unknown
+    | PastLevels
 )
 
 _encoder = msgspec.msgpack.Encoder()
@@ -531,6 +617,18 @@ def _check_numbered(
         check_number(id_reason, query.id)
     if query.after is not None:
         _check_signed("after", query.after)
+
+
+def _check_moment(query: PastLevelQuery | PastLevelListQuery) -> None:
+    query.at.check()
+    for pin in query.pins:
+        pin.check()
+
+
+def _check_position(what: str, value: int) -> None:
+    _check_signed(what, value)
+    if value < 0:
+        raise InvalidRequest(f"{what} must not be negative.")
 
 
 def _check_signed(what: str, value: object) -> None:

@@ -5,14 +5,16 @@ Each page scans a bounded number of rows, so a page can be short and still have 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Record, ledger_rows
-from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow
+from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow, LedgerUntilQuery
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.moments import pin_of
+from distinv.inventory.state.numbering import Skip
 from distinv.inventory.state.tables import Tables
 
 _LAST_LINE = 1 << 40
@@ -22,7 +24,9 @@ _BLOCK_LINES = 6
 """Cost of decompressing a block, expressed as the equivalent number of scanned lines."""
 
 
-def ledger_page(tables: Tables, query: LedgerQuery, last_seq: int, limits: Limits) -> LedgerPage:
+def ledger_page(
+    tables: Tables, query: LedgerQuery, last_seq: int, limits: Limits, skips: Sequence[Skip]
+) -> LedgerPage:
     """Run a ledger query against the state at `last_seq`."""
     reader = tables.ledger.reader
     horizon = tables.ledger.horizon
@@ -32,6 +36,8 @@ def ledger_page(tables: Tables, query: LedgerQuery, last_seq: int, limits: Limit
             "earlier entries from the archive with `distinv ledger --file`."
         )
     first, last = _bounds(reader, query, horizon.seq + 1, last_seq)
+    if isinstance(query, LedgerUntilQuery):
+        last = min(last, pin_of(tables, query.until, last_seq, skips).seq)
     page = _Page(query, limits)
     begun = None if query.after is None else query.after[0]
     scanned = 0
@@ -144,11 +150,12 @@ def _records(
         return filter(None, map(reader.record, candidates))
     if query.sku is not None:
         chain = _Chain(tables, query.sku, query.location)
-        if newest_first:
-            return chain.walk(first, last)
-        records = chain.records(first, last, limits.page_scan_rows)
-        if records is not None:
-            return reversed(records)
+        if chain.skip_to(last, limits.page_scan_rows):
+            if newest_first:
+                return chain.walk(first)
+            records = chain.records(first, limits.page_scan_rows)
+            if records is not None:
+                return reversed(records)
     return reader.records(first, last, newest_first=newest_first)
 
 
@@ -156,15 +163,34 @@ class _Chain:
     """The history of a SKU, newest first, merged from the chains of its levels."""
 
     def __init__(self, tables: Tables, sku: str, location: str | None) -> None:
+        self._ledger = tables.ledger
         self._reader = tables.ledger.reader
         self._sku = sku
         rows = tables.database.execute("SELECT location, chain FROM levels WHERE sku = ?", (sku,))
         self._heads = {name: seq for name, seq in rows if location in (None, name)}
 
-    def walk(self, first: int, last: int) -> Iterator[Record]:
-        """Yield the records with seqs from `last` down to `first`."""
-        heads = self._heads
+    def skip_to(self, last: int, most: int) -> bool:
+        """Skip the records after the seq `last`.
+
+        Return False if that would require scanning more than about `most` lines.
+        """
         self._jump(last)
+        ledger = self._ledger
+        most += self._reader.blocks_read * _BLOCK_LINES + ledger.index_cost
+        for location, seq in self._heads.items():
+            if most <= self._reader.blocks_read * _BLOCK_LINES + ledger.index_cost:
+                return False
+            sample = ledger.sample_after(self._sku, location, last, seq, moved=True)
+            self._heads[location] = sample or seq
+        for record in self.walk(last + 1):
+            if most <= self._reader.blocks_read * _BLOCK_LINES + ledger.index_cost:
+                return False
+            most -= _lines_of(record)
+        return True
+
+    def walk(self, first: int) -> Iterator[Record]:
+        """Yield the remaining records, down to the seq `first`."""
+        heads = self._heads
         while heads:
             seq = max(heads.values())
             if seq < first:
@@ -175,17 +201,16 @@ class _Chain:
                     f"the ledger is damaged: a line links to seq {seq}, which is missing"
                 )
             self._step(record)
-            if seq <= last:
-                yield record
+            yield record
 
-    def records(self, first: int, last: int, most: int) -> list[Record] | None:
-        """Return this SKU's ledger records with seqs from `first` to `last`, newest first.
+    def records(self, first: int, most: int) -> list[Record] | None:
+        """Return the remaining records, down to the seq `first`.
 
         Return None if that would require scanning more than about `most` lines.
         """
         found: list[Record] = []
         most += self._reader.blocks_read * _BLOCK_LINES
-        for record in self.walk(first, last):
+        for record in self.walk(first):
             if most <= self._reader.blocks_read * _BLOCK_LINES:
                 return None
             most -= _lines_of(record)

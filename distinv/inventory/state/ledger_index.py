@@ -10,6 +10,9 @@ the next shard into the table. A step also appends the entries added since the p
 `index_steps`, from which the shards are rebuilt at startup. Entries newer than the last step are
 rebuilt from the ledger.
 
+The reference index also holds *samples*: the levels that one command in 32 has changed. A search
+through a level's history starts at a sample, and so skips the level's later changes.
+
 The indexes are not replicated state. A lookup returns candidates, which the caller compares with
 the ledger, so neither hash collisions nor the timing of steps can affect an outcome.
 """
@@ -45,6 +48,8 @@ _RUN_ENTRIES = 1_024
 """A run of the reference index ends with the command that brings it to this size."""
 _SCREENED_AT_ONCE = 64
 """Maximum number of keys per SQL query. Each smaller power of two also has a cached statement."""
+_SAMPLE_BITS = 5
+"""One command in `2**_SAMPLE_BITS` is sampled. `verify` depends on this, so never change it."""
 
 _Packed: TypeAlias = bytes | bytearray
 
@@ -143,11 +148,16 @@ class ReferenceIndex(HashIndex):
     shard. Only queries look up references, so the many runs do not slow down commands.
     """
 
-    __slots__ = ()
+    __slots__ = ("bytes_read",)
 
     _BUFFER_BITS = 8
     HASH_BYTES = 4
     ENTRY_BYTES = HASH_BYTES + SEQ_BYTES
+
+    def __init__(self, database: sqlite3.Connection) -> None:
+        super().__init__(database)
+        self.bytes_read = 0
+        """Total size of the runs that lookups have read."""
 
     def add(self, text: str, seq: int) -> None:
         """Add an entry. Seqs must not decrease. Adding the same entry again has no effect."""
@@ -175,7 +185,9 @@ class ReferenceIndex(HashIndex):
             f" ORDER BY last {order}",
             (digest[0], first, end or last),
         )
-        return (packed for (packed,) in rows)
+        for (packed,) in rows:
+            self.bytes_read += len(packed)
+            yield packed
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the table."""
@@ -361,11 +373,20 @@ def _select_stored(tiers: int, slots: int) -> str:
 class LedgerIndex:
     """Both indexes, which cover the commands after the seq `indexed_after`."""
 
-    __slots__ = ("_database", "_expired_to", "_rows", "_step", "keys", "references")
+    __slots__ = (
+        "_database",
+        "_expired_to",
+        "_rows",
+        "_step",
+        "indexed_after",
+        "keys",
+        "references",
+    )
 
     def __init__(self, database: sqlite3.Connection, indexed_after: int) -> None:
         """Rebuild the shards in memory. Raises StorageError if the store is damaged."""
         self._database = database
+        self.indexed_after = indexed_after
         self.keys = KeyIndex(database)
         self.references = ReferenceIndex(database)
         self._expired_to = 0
@@ -428,6 +449,27 @@ def key_use(record: Record) -> KeyUse | None:
 
 
 def references_of(record: Record) -> list[str]:
-    """Return the distinct references of a record's operations."""
-    references = dict.fromkeys([effect.about.reference for effect in record.effects])
-    return [each for each in references if each]
+    """Return the distinct texts under which the reference index lists a record."""
+    texts = [effect.about.reference for effect in record.effects]
+    if next_sampled(record.seq) == record.seq:
+        lines = chain.from_iterable(effect.lines for effect in record.effects)
+        texts += [sample_text(line.sku, line.location) for line in lines]
+    return [each for each in dict.fromkeys(texts) if each]
+
+
+def next_sampled(seq: int) -> int:
+    """Return the first sampled seq from `seq` on.
+
+    A multiplicative hash picks one seq from each group of consecutive seqs. A fixed interval would
+    miss the same levels forever if the workload is periodic.
+    """
+    group = seq >> _SAMPLE_BITS
+    # Squaring makes the picks of successive groups irregular.
+    offset = (group * group * 0x9E3779B97F4A7C15 & (1 << 64) - 1) >> 64 - _SAMPLE_BITS
+    sampled = (group << _SAMPLE_BITS) + offset
+    return sampled if sampled >= seq else next_sampled(group + 1 << _SAMPLE_BITS)
+
+
+def sample_text(sku: str, location: str) -> str:
+    """Return the text under which a level's samples are indexed. No reference contains NUL."""
+    return f"\0{sku}\0{location}"

@@ -18,11 +18,17 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.inventory.database.schema import StoreState
-from distinv.inventory.protocol.history import Record, decode_effects
+from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Record, decode_effects
+from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter
-from distinv.inventory.state.ledger_index import LedgerIndex, expiry_cutoff
+from distinv.inventory.state.ledger_index import (
+    LedgerIndex,
+    expiry_cutoff,
+    next_sampled,
+    sample_text,
+)
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as (seq, number).
@@ -35,6 +41,8 @@ Line: TypeAlias = tuple[int, int, int, str, bytes]
 _encode = msgspec.msgpack.Encoder().encode
 _COMMAND = itemgetter(0, 2, 3, 4)
 _EXPIRY = itemgetter(0, 1, 2, 4)
+_SAMPLES_TRIED = 16
+"""Number of index entries to try for a level. An entry may belong to a text with the same hash."""
 
 
 def _position_of(line: Line) -> HistoryPosition:
@@ -58,6 +66,7 @@ class LedgerTable:
         "_former_units",
         "_limits",
         "_new_expiries",
+        "_next_sampled",
         "_references",
         "_reversed",
         "_writer",
@@ -74,6 +83,7 @@ class LedgerTable:
         self._limits = limits
         after, seq = state.indexed_after, state.seq
         self.index = None if after is None else LedgerIndex(database, after)
+        self._next_sampled = LAST_SEQ if after is None else next_sampled(seq + 1)
         self.horizon = state.horizon
         self.reader = LedgerReader(database)
         """Reader of the rows that have been written."""
@@ -108,6 +118,17 @@ class LedgerTable:
                     self._references.append((reference, seq))
                 else:
                     self.index.references.add(reference, seq)
+        if seq >= self._next_sampled:
+            self._sample(seq, effects)
+
+    def _sample(self, seq: int, effects: list[tuple[Any, ...]]) -> None:
+        assert self.index is not None
+        # The expected seq may have gone to a rejected command, or been skipped by a restore.
+        if seq == self._next_sampled or seq == next_sampled(seq):
+            for effect in effects:
+                for line in effect[2]:
+                    self.index.references.add(sample_text(line[0], line[1]), seq)
+        self._next_sampled = next_sampled(seq + 1)
 
     def add_expiry(self, seq: int, time_us: int, body: bytes) -> None:
         """Append a row of expiries that follow the last command, whose seq is `seq`."""
@@ -159,7 +180,48 @@ class LedgerTable:
         ).fetchone()
         return row is not None
 
+    def former_item(self, sku: str, seq: int) -> ItemRow | None:
+        """Return the unit and scale that an item had at `seq`, if a later written command changed
+        them or deleted the item. The row has a name only if that command deleted the item.
+        """
+        rows = self._database.execute(
+            "SELECT seq, reference FROM ledger_references"
+            " WHERE reference BETWEEN ? AND ? AND seq > ? ORDER BY seq",
+            (f"{sku}\0".encode(), f"{sku}\1".encode(), seq),
+        ).fetchall()
+        record = self.reader.record(rows[0][0]) if rows else None
+        if record is None:
+            return None
+        changes = [(each.kind, each.item) for each in record.effects if each.item is not None]
+        puts = [item for kind, item in changes if item.sku == sku and kind != Kind.DELETE_ITEM]
+        deleted = [item for kind, item in changes if item.sku == sku and kind == Kind.DELETE_ITEM]
+        # A command can retire several units. It has introduced all but the first of them itself.
+        introduced = {former_unit_key(sku, item.unit, item.scale) for item in puts}
+        key = min([key for at, key in rows if at == record.seq], key=introduced.__contains__)
+        _, unit, scale = key.decode().split("\0")
+        return ItemRow(sku, deleted[0].name if deleted else "", unit, int(scale), {}, False, 0)
+
     # --- reading ------------------------------------------------------------------------------
+
+    def sample_after(self, sku: str, location: str, seq: int, end: int, *, moved: bool) -> int:
+        """Return the seq of an early written command between `seq` and `end`, both exclusive, that
+        changed a level. Return 0 if none was sampled. With `moved`, it must have moved stock.
+        """
+        if self.index is None or end <= seq + 1:
+            return 0
+        found = self.index.references.oldest_first(sample_text(sku, location), seq + 1, end - 1)
+        for record in filter(None, map(self.reader.record, islice(found, _SAMPLES_TRIED))):
+            for effect in record.effects:
+                if not (moved and effect.kind in NON_MOVING_KINDS) and any(
+                    line.sku == sku and line.location == location for line in effect.lines
+                ):
+                    return record.seq
+        return 0
+
+    @property
+    def index_cost(self) -> int:
+        """Cost of all lookups of references so far, as the equivalent number of scanned rows."""
+        return 0 if self.index is None else self.index.references.bytes_read // 500
 
     def record(self, seq: int) -> Record | None:
         """Return the record of the command at `seq`, or None if it is missing, was rejected or is

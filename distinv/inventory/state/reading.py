@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
 from itertools import islice
 from typing import Any, TypeVar
 
@@ -47,6 +48,7 @@ from distinv.inventory.protocol.queries import (
     KeyStatus,
     LedgerPage,
     LedgerQuery,
+    LedgerUntilQuery,
     LevelListQuery,
     Levels,
     LevelsQuery,
@@ -55,6 +57,9 @@ from distinv.inventory.protocol.queries import (
     LowStockQuery,
     LowStocks,
     Number,
+    PastLevelListQuery,
+    PastLevelQuery,
+    PastLevels,
     Query,
     QueryResult,
     Reservations,
@@ -72,7 +77,9 @@ from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.item_rows import SELECT_ITEMS, item_row
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
+from distinv.inventory.state.moments import pin_of
 from distinv.inventory.state.numbering import Skip, count_back, is_lost
+from distinv.inventory.state.past_levels import SELECT_LEVELS, Past
 from distinv.inventory.state.tables import Tables
 
 Listed = TypeVar("Listed", ItemRow, LevelRow)
@@ -193,9 +200,7 @@ class Reader:
     def level_list(self, query: LevelListQuery) -> Levels:
         """List levels. The page may be short, as at most `Limits.page_scan_rows` are scanned."""
         self._tables.write()
-        where, values = _sku_range(query.prefix)
-        if query.after is not None:
-            where, values = [*where, "(sku, location) > (?, ?)"], [*values, *query.after]
+        where, values = _level_range(query)
         keep = ["i.sku IS NOT NULL", "p.name IS NOT NULL"]
         wanted: list[object] = []
         if query.location is not None:
@@ -231,6 +236,23 @@ class Reader:
         ).fetchone()
         return Levels(self.seq, listed, end)
 
+    def past_level(self, query: PastLevelQuery) -> PastLevels:
+        return self._past(query).level(query)
+
+    def past_level_list(self, query: PastLevelListQuery) -> PastLevels:
+        past = self._past(query)
+        where, values = _level_range(query.listing)
+        rows = self._tables.database.execute(
+            f"{SELECT_LEVELS} WHERE {' AND '.join(where)} ORDER BY sku, location", values
+        )
+        with closing(rows):
+            return past.page(query, rows)
+
+    def _past(self, query: PastLevelQuery | PastLevelListQuery) -> Past:
+        self._tables.write()
+        pin = pin_of(self._tables, query.at, self.seq, self.skips, query.pins)
+        return Past(self._tables, self._limits, self.seq, pin)
+
     def uncounted(self, query: UncountedQuery) -> Levels:
         """List the levels that a stocktake lacks. The page may be short or empty."""
         (count,) = self.counts(CountsQuery(query.count)).counts
@@ -251,7 +273,7 @@ class Reader:
             if is_lost(self.skips, read_to):
                 raise InvalidRequest(lost_seq(read_to))
         self._tables.write()
-        return ledger_page(self._tables, query, self.seq, self._limits)
+        return ledger_page(self._tables, query, self.seq, self._limits, self.skips)
 
     def reservations(self, query: ReservationsQuery) -> Reservations:
         """List reservations. A page scans at most `Limits.page_scan_rows` and may be short."""
@@ -416,7 +438,10 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
     AvailableQuery: Reader.available,
     SurplusQuery: Reader.available,
     UncountedQuery: Reader.uncounted,
+    PastLevelQuery: Reader.past_level,
+    PastLevelListQuery: Reader.past_level_list,
     LedgerQuery: Reader.ledger,
+    LedgerUntilQuery: Reader.ledger,
     ResolveQuery: Reader.resolve,
     DigestQuery: Reader.digest,
     ReservationsQuery: Reader.reservations,
@@ -461,6 +486,14 @@ def _sku_range(prefix: str, after: str | None = None) -> tuple[list[str], list[o
     bounds = {"sku >= ?": prefix, "sku < ?": prefix_end(prefix), "sku > ?": after}
     where = [condition for condition, value in bounds.items() if value is not None]
     return where, [bounds[condition] for condition in where]
+
+
+def _level_range(query: LevelListQuery) -> tuple[list[str], list[object]]:
+    """Return SQL conditions and values for the levels that a listing has yet to scan."""
+    where, values = _sku_range(query.prefix)
+    if query.after is None:
+        return where, values
+    return [*where, "(sku, location) > (?, ?)"], [*values, *query.after]
 
 
 def prefix_end(prefix: str) -> str | None:

@@ -1,0 +1,50 @@
+"""Conversion of the arguments that name a moment in the history, and of cursors that pin one.
+
+A pinning cursor is a `(sku, location)` pair like any other level cursor. Its location is followed
+by a NUL character, which no name contains, and by the pins as JSON.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+import msgspec
+
+from distinv.api.arguments import exact_int, level_cursor, time_us_of
+from distinv.errors import InvalidRequest
+from distinv.inventory.protocol.queries import Moment, PastLevels, Pin
+from distinv.model import Cursor
+
+_decode_pins = msgspec.json.Decoder(tuple[Pin, ...]).decode
+
+
+def moment_of(name: str, value: int | datetime) -> Moment:
+    """Convert the argument `name`. Raises InvalidRequest if it is neither a seq nor a time."""
+    if isinstance(value, datetime):
+        return Moment(time_us_of(value), is_time=True)
+    seq = exact_int(value)
+    if type(seq) is not int or not 0 <= seq < 1 << 63:
+        raise InvalidRequest(
+            f"`{name}` must be a seq or a datetime with a time zone, not {value!r:.60}."
+        )
+    return Moment(seq, is_time=False)
+
+
+def pinning_cursor(page: PastLevels) -> Cursor | None:
+    if page.next is None:
+        return None
+    return page.next[0], f"{page.next[1]}\0{msgspec.json.encode(page.pins).decode()}"
+
+
+def split_cursor(after: Cursor | None) -> tuple[tuple[str, str] | None, tuple[Pin, ...]]:
+    """Return the level cursor in `after`, and its pins if it has any."""
+    if after is None:
+        return None, ()
+    sku, rest = level_cursor(after)
+    location, is_pinned, pins = rest.partition("\0")
+    try:
+        return (sku, location), _decode_pins(pins) if is_pinned else ()
+    except (msgspec.MsgspecError, ValueError):
+        raise InvalidRequest(
+            "`after` must be a SKU, or the `next` cursor of a previous page."
+        ) from None

@@ -1,0 +1,54 @@
+"""Conversion of the seq or time in a query to a position in the history."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from distinv.errors import InvalidRequest, lost_seq
+from distinv.inventory.protocol.queries import Moment, Pin
+from distinv.inventory.state.ledger_blocks import LAST_SEQ
+from distinv.inventory.state.numbering import Skip, is_lost
+from distinv.inventory.state.tables import Tables
+from distinv.model import datetime_of
+
+
+def pin_of(
+    tables: Tables, at: Moment, last_seq: int, skips: Sequence[Skip], pins: Sequence[Pin] = ()
+) -> Pin:
+    """Return the position of a moment, or the position that a cursor has pinned in `pins`.
+
+    The tables must be written. Raises InvalidRequest if the history does not include the position.
+    """
+    if len(pins) > 1:
+        raise InvalidRequest("`after` is a cursor of a partitioned inventory.")
+    horizon = tables.ledger.horizon
+    if at.is_time and not pins:
+        is_archived = horizon.seq > 0 and at.value < horizon.time_us
+        pin = Pin(0, 0) if is_archived else _last_row_at(tables, at.value, last_seq)
+    else:
+        pin = pins[0] if pins else Pin(at.value, 0)
+    if pin.seq < horizon.seq:
+        when = datetime_of(horizon.time_us).isoformat()
+        raise InvalidRequest(
+            f"The history before seq {horizon.seq} ({when}) has been archived. Choose that seq or "
+            "a later one, or read earlier entries from the archive with `distinv ledger --file`."
+        )
+    if is_lost(skips, pin.seq):
+        raise InvalidRequest(lost_seq(pin.seq))
+    if pin.seq > last_seq:
+        raise InvalidRequest(f"Seq {pin.seq} does not exist yet. The latest seq is {last_seq}.")
+    return pin
+
+
+def _last_row_at(tables: Tables, time_us: int, last_seq: int) -> Pin:
+    """Return the position of the last history row whose time is at most `time_us`."""
+    ledger = tables.ledger
+    seq = max(ledger.horizon.seq, ledger.reader.first_seq_at(time_us + 1, last_seq) - 1)
+    # Expiries can also follow the rejected commands before the next ledger row.
+    following = next(ledger.reader.rows(seq + 1), (LAST_SEQ,))[0]
+    expiry = tables.database.execute(
+        "SELECT seq, number FROM expiries WHERE seq >= ? AND seq < ? AND time_us <= ?"
+        " ORDER BY seq DESC, number DESC LIMIT 1",
+        (seq, following, time_us),
+    ).fetchone()
+    return Pin(*(expiry or (seq, 0)))

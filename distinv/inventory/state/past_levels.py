@@ -1,0 +1,260 @@
+"""Levels as they were at an earlier position of the history.
+
+Each ledger line holds the resulting quantities of its level, and links to the level's previous
+change. A *search* follows these links back to the last line at or before the position. It starts at
+the level's first sample after the position (see `ledger_index.next_sampled`), or else at its latest
+change. A search that runs out of its request's budget is continued by the next request.
+
+Before protocol 3, only stock movements were linked. In that history, a search finds the last
+movement instead of the last change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any, TypeAlias
+
+import msgspec
+
+from distinv.config import Limits
+from distinv.errors import InvalidRequest, StorageError
+from distinv.inventory.database.replay import StoredReplay
+from distinv.inventory.protocol.history import NON_MOVING_KINDS, Effect, LineEffect, decode_effects
+from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
+from distinv.inventory.protocol.queries import (
+    PastLevelListQuery,
+    PastLevelQuery,
+    PastLevels,
+    Pin,
+    Search,
+)
+from distinv.inventory.state.ledger_table import HistoryPosition
+from distinv.inventory.state.tables import Tables
+
+Key: TypeAlias = tuple[str, str]
+_Lines: TypeAlias = dict[Key, list[tuple[LineEffect, bool]]]
+"""The lines of a history row by level, each with a flag that is true for a stock movement."""
+
+SELECT_LEVELS = "SELECT sku, location, on_hand, reserved, committed, version, chain FROM levels"
+_LOOKUP_COST = 10
+"""Cost of an SQL query or of decoding a row, as the equivalent number of scanned rows."""
+_BLOCK_COST = 40
+_BYTES_PER_COST = 1_000
+_PROBED_PER_COST = 10
+"""Number of levels that SQLite searches for a location in the time of one scanned row."""
+
+_encode = msgspec.msgpack.Encoder().encode
+
+
+class Past:
+    """The stock at one position, for the duration of one request. The tables must be written."""
+
+    def __init__(self, tables: Tables, limits: Limits, last_seq: int, pin: Pin) -> None:
+        self._tables = tables
+        self._ledger = tables.ledger
+        self._limits = limits
+        self._last_seq = last_seq
+        self._position = pin.seq, pin.number
+        self._resumed = pin.search
+        self._cost = -self._read_cost()
+        self._rows: dict[HistoryPosition, _Lines] = {}
+
+    def level(self, query: PastLevelQuery) -> PastLevels:
+        key = query.sku, query.location
+        row = self._tables.database.execute(
+            f"{SELECT_LEVELS} WHERE sku = ? AND location = ?", key
+        ).fetchone()
+        if row is None:
+            if self._ledger.former_item(query.sku, self._position[0]) is None:
+                self._tables.item(query.sku)
+            self._check_location(query.location)
+        found = self._find(row or (*key, 0, 0, 0, 0, 0))
+        if isinstance(found, Search):
+            return self._result((), None, found)
+        return self._result((found,), None)
+
+    def page(self, query: PastLevelListQuery, rows: Iterable[tuple[Any, ...]]) -> PastLevels:
+        """List the levels in `rows`, which come from `SELECT_LEVELS`."""
+        listing = query.listing
+        if listing.location is not None and not query.pins:
+            self._check_location(listing.location)
+        listed: list[LevelRow] = []
+        items: dict[str, ItemRow] = {}
+        done, room_bytes = listing.after or ("", ""), self._limits.page_bytes
+        for scanned, row in enumerate(rows):
+            if scanned and (len(listed) == listing.limit or room_bytes <= 0 or self._is_spent()):
+                return self._result(listed, done, None, items.values())
+            self._cost += 1
+            if listing.location in (None, row[1]):
+                found = self._find(row)
+                if isinstance(found, Search):
+                    return self._result(listed, done, found, items.values())
+                if self._is_listed(found, listing.below):
+                    listed.append(found)
+                    room_bytes -= 4 * (len(found.sku) + len(found.location)) + 50
+                    if query.with_items and found.sku not in items:
+                        item = items[found.sku] = self._item(found.sku)
+                        room_bytes -= 4 * (len(item.sku) + len(item.name) + len(item.unit)) + 50
+            done = row[:2]
+        return self._result(listed, None, None, items.values())
+
+    def _result(
+        self,
+        levels: Iterable[LevelRow],
+        after: Key | None,
+        search: Search | None = None,
+        items: Iterable[ItemRow] = (),
+    ) -> PastLevels:
+        pin = Pin(*self._position, search)
+        return PastLevels(self._last_seq, tuple(levels), after, (pin,), tuple(items))
+
+    # --- the catalog --------------------------------------------------------------------------
+
+    def _check_location(self, name: str) -> None:
+        """Raise UnknownLocation, unless the location exists or may have had stock.
+
+        A deleted location leaves its levels behind, but levels are not indexed by location.
+        """
+        if self._tables.find_location(name) is None:
+            most = self._limits.page_scan_rows * _PROBED_PER_COST
+            count, is_used = self._tables.database.execute(
+                "SELECT count(*), max(location = ?) FROM (SELECT location FROM levels LIMIT ?)",
+                (name, most),
+            ).fetchone()
+            if count < most and not is_used:
+                self._tables.location(name)
+
+    def _is_listed(self, level: LevelRow, below: int | None) -> bool:
+        available = max(0, level.on_hand - level.reserved - level.committed - level.waiting)
+        if not level.version or (below is not None and available >= below):
+            return False
+        if level.on_hand or level.waiting:
+            return True
+        self._cost += _LOOKUP_COST
+        tables = self._tables
+        return None not in (tables.find_location(level.location), tables.find_item(level.sku))
+
+    def _item(self, sku: str) -> ItemRow:
+        """Return the item's latest name, with the unit and scale that it had at the position."""
+        self._cost += 2 * _LOOKUP_COST
+        unknown = ItemRow(sku, "", "", 0, {}, False, 0)
+        now, former = self._tables.find_item(sku), self._ledger.former_item(sku, self._position[0])
+        then = former or now or unknown
+        name = then.name or (now or unknown).name
+        return msgspec.structs.replace(unknown, name=name, unit=then.unit, scale=then.scale)
+
+    # --- searching ----------------------------------------------------------------------------
+
+    def _find(self, row: tuple[Any, ...]) -> LevelRow | Search:
+        """Return the level at the position, or the state of the search if the budget is spent."""
+        key, (version, chain), seq = row[:2], row[5:], self._position[0]
+        if version < seq or not version:
+            level = LevelRow(*row[:6])
+            waiting = self._tables.backorders.units.get(key)
+            return msgspec.structs.replace(level, waiting=waiting) if waiting else level
+        resumed = self._resumed
+        if resumed is not None and (resumed.sku, resumed.location) == key:
+            try:
+                return self._follow(key, resumed.version, resumed.chain)
+            except _BrokenLink:
+                raise InvalidRequest(
+                    "`after` must be the `next` cursor of a previous page of this listing."
+                ) from None
+        # Only a movement tells where the chain continues, which older history depends on.
+        self._cost += _LOOKUP_COST
+        if sample := self._ledger.sample_after(*key, seq, version, moved=self._is_unlinked(seq)):
+            version, chain = sample, 0
+        try:
+            return self._follow(key, version, chain)
+        except _BrokenLink as error:
+            raise StorageError(f"the ledger is damaged: {error}") from None
+
+    def _is_unlinked(self, seq: int) -> bool:
+        index = self._ledger.index
+        return index is None or seq <= index.indexed_after
+
+    def _follow(self, key: Key, version: int, chain: int) -> LevelRow | Search:
+        """Search from the level's lines at the seq `version`. For `chain`, see `Search`."""
+        seq, number = self._position
+        while version:
+            if version <= seq:
+                rows = self._rows_with(key, version, number if version == seq else None)
+                if lines := next(rows, None):
+                    line = lines[-1][0]
+                    counts = line.on_hand, line.reserved, line.committed
+                    return LevelRow(*key, *counts, version, line.waiting)
+            lines = self._command(version).get(key) or next(self._expiries(key, version), None)
+            if not lines:
+                return self._opening(key, version)
+            chain = next((line.previous for line, moved in lines if moved), chain)
+            previous = lines[0][0].previous_version or chain
+            if not 0 <= previous < version:  # The earlier lines of this seq have been removed.
+                return self._opening(key, version)
+            version = previous
+            if version > seq and self._is_spent():
+                return Search(*key, version, chain)
+        return LevelRow(*key, 0, 0, 0, 0)
+
+    def _opening(self, key: Key, version: int) -> LevelRow:
+        """Return the opening balance of a level whose last change has been removed."""
+        horizon = self._ledger.horizon
+        self._cost += 2 * _LOOKUP_COST
+        is_removed = version <= horizon.removed[0]
+        level = StoredReplay(self._tables.database, horizon).levels.get(key) if is_removed else None
+        if level is None:
+            raise _BrokenLink(f"the lines of {key[0]!r} at {key[1]!r} break off at seq {version}")
+        counts = level.on_hand, level.reserved, level.committed
+        return LevelRow(*key, *counts, level.version, level.waiting)
+
+    def _rows_with(
+        self, key: Key, seq: int, last: int | None
+    ) -> Iterator[list[tuple[LineEffect, bool]]]:
+        """Yield the level's lines in each row of a seq up to the number `last`, newest first."""
+        if last != 0:
+            yield from self._expiries(key, seq, f"AND number <= {last or 1 << 62:d}", "DESC")
+        if lines := self._command(seq).get(key):
+            yield lines
+
+    def _command(self, seq: int) -> _Lines:
+        self._cost += 1
+        if (seq, 0) not in self._rows:
+            record = self._ledger.reader.record(seq)
+            self._rows[seq, 0] = self._by_level(() if record is None else record.effects)
+        return self._rows[seq, 0]
+
+    def _expiries(
+        self, key: Key, seq: int, where: str = "", order: str = "ASC"
+    ) -> Iterator[list[tuple[LineEffect, bool]]]:
+        self._cost += _LOOKUP_COST
+        rows = self._tables.database.execute(
+            f"SELECT number, body FROM expiries WHERE seq = ? {where} ORDER BY number {order}",
+            (seq,),
+        )
+        encoded = _encode(key[0]) + _encode(key[1])
+        for number, body in rows:
+            self._cost += 1 + len(body) // _BYTES_PER_COST
+            if encoded in body:
+                if (seq, number) not in self._rows:
+                    self._rows[seq, number] = self._by_level(decode_effects(seq, body))
+                if lines := self._rows[seq, number].get(key):
+                    yield lines
+
+    def _by_level(self, effects: Iterable[Effect]) -> _Lines:
+        self._cost += _LOOKUP_COST
+        lines: _Lines = {}
+        for effect in effects:
+            self._cost += len(effect.lines)
+            moved = effect.kind not in NON_MOVING_KINDS
+            for line in effect.lines:
+                lines.setdefault((line.sku, line.location), []).append((line, moved))
+        return lines
+
+    def _read_cost(self) -> int:
+        return self._ledger.reader.blocks_read * _BLOCK_COST + self._ledger.index_cost
+
+    def _is_spent(self) -> bool:
+        return self._cost + self._read_cost() >= self._limits.page_scan_rows
+
+
+class _BrokenLink(Exception):
+    """A search cannot continue, because of damage or of a cursor that no server has issued."""
