@@ -10,6 +10,9 @@ Some orders can no longer be filled, because an item is sold out or unknown. The
 their line numbers and apply all other orders, while other tills keep selling. The example checks
 both import reports, the ledger, and a replay of all orders.
 
+Finally, a market stall's shelf is counted before its till uploads. Because the sales carry their
+times, they reach the ledger without being subtracted a second time.
+
 With `--json`, the last line of output is a JSON report. Exit status: 0 if all checks pass, 1 if any
 fails, 2 for a usage error.
 """
@@ -21,6 +24,7 @@ import csv
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from random import Random
 
@@ -89,6 +93,7 @@ async def upload_offline_orders(options: argparse.Namespace, log: Log) -> Report
         ):
             reports = [await upload(servers, queue, options.timeout) for _ in ("first", "again")]
         statuses, digest = await books.close(servers, queue.sold)
+        books.problems += await upload_after_count(servers, options.timeout, log)
     for each in reports:
         log(
             f"{each.applied} lines applied, {each.replayed} already applied, {each.refused} "
@@ -123,6 +128,26 @@ async def upload(servers: ServerProcesses, queue: Queue, timeout: float | None) 
             return await inventory.import_file(
                 path, kind="orders", import_id="till-offline, Monday", on_error="skip"
             )
+
+
+async def upload_after_count(
+    servers: ServerProcesses, timeout: float | None, log: Log
+) -> list[str]:
+    """Count a stall's shelf, then upload its sales, and return the problems."""
+    sku, taken, sales = SHELF[0], 8, (5, 1)
+    left, sold_at = taken - sum(sales), datetime.now(UTC) - timedelta(hours=3)
+    async with servers.client("till-market", timeout=timeout) as inventory:
+        await inventory.put_location("market", sellable=True)
+        await inventory.transfer({sku: taken}, "main", "market")
+        await inventory.set_on_hand(sku, left, location="market", reason="count", if_on_hand=taken)
+        for number, units in enumerate(sales):
+            key = f"market-{number}"
+            await inventory.purchase(
+                {sku: units}, location="market", occurred_at=sold_at, idempotency_key=key
+            )
+        on_hand = (await inventory.level(sku, "market")).on_hand
+    log(f"{left} units were counted at the market, and {on_hand} are on hand after the upload")
+    return [] if on_hand == left else ["the market's sales were subtracted after its count"]
 
 
 def check(queue: Queue, first: ImportReport, again: ImportReport) -> Iterator[str]:

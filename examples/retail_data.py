@@ -9,7 +9,8 @@ Each invoice becomes one movement:
 
 - Lines for services (postage, fees, vouchers, …) are dropped, as are invoices with no other lines.
   Invoices numbered `A…` (bad debts) are skipped.
-- An invoice numbered `C…` is a return, and becomes a `receive` with the reason `returned`.
+- An invoice numbered `C…` is a return, and becomes a `receive` with the reason `returned`. The
+  data does not say which sale a return belongs to, so `reverse` cannot be used.
 - An invoice with no prices and no customer becomes an `adjust` with signed quantities. A negative
   quantity is a write-off.
 - Any other invoice becomes a `purchase`.
