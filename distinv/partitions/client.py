@@ -41,19 +41,13 @@ from distinv.config import SECOND
 from distinv.errors import (
     ConfigError,
     DistinvError,
+    InsufficientStock,
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
     TimedOut,
 )
-from distinv.inventory.protocol.commands import (
-    EnsureLocation,
-    Operation,
-    PutItem,
-    PutLocation,
-    Ship,
-    parse_session_key,
-)
+from distinv.inventory.protocol.commands import Kind, Operation, Ship, parse_session_key
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import History, LedgerQuery
 from distinv.inventory.protocol.rules import LIMITS, check_sku, check_text
@@ -74,7 +68,7 @@ from distinv.partitions.finishing import FinishReport, finish_all
 from distinv.partitions.layout import Layout
 from distinv.partitions.ordering import Order
 from distinv.partitions.requests import Requests, gather
-from distinv.partitions.results import NO_SEQ, in_line_order
+from distinv.partitions.results import NO_SEQ, in_line_order, may_be_late, with_advice_for_late
 from distinv.partitions.watching import MergedWatch
 
 if TYPE_CHECKING:  # `files` is loaded on first use.
@@ -294,12 +288,17 @@ class PartitionedBackend(Backend):
             return await self._send_to_one(number, tuple(share.values()), call, timeout)
         call.encode()  # Raise TooManyLines before any share is sent.
         ships = [each for each in operations if isinstance(each, Ship)]
-        if len(ships) == len(operations):
-            self._start_abandoned_order_scan()
-            accepted, key = await Order(self.requests(timeout), ships, key).sell()
-        else:
-            updates.check_can_be_split(operations)
-            accepted, key = await updates.update(self.requests(timeout), parts, key)
+        try:
+            if len(ships) == len(operations):
+                self._start_abandoned_order_scan()
+                accepted, key = await Order(self.requests(timeout), ships, key).sell()
+            else:
+                updates.check_can_be_split(operations)
+                accepted, key = await updates.update(self.requests(timeout), parts, key)
+        except InsufficientStock as error:
+            if any(map(may_be_late, operations)):
+                raise with_advice_for_late(error) from None
+            raise
         return call.read(in_line_order(accepted, operations), key)
 
     async def _check_before(
@@ -311,9 +310,7 @@ class PartitionedBackend(Backend):
         Commands for the same partition pass this check in the order in which they were called.
         """
         requests = self.requests(timeout)
-        create = any(
-            isinstance(each, PutItem | PutLocation | EnsureLocation) for each in operations
-        )
+        create = any(each.kind in (Kind.PUT_ITEM, Kind.PUT_LOCATION) for each in operations)
         earlier = [done for done, others in self._waiting.items() if others & parts.keys()]
         done = anyio.Event()
         self._waiting[done] = set(parts)

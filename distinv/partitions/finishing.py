@@ -40,7 +40,7 @@ from distinv.errors import (
     Unavailable,
     UnknownReservation,
 )
-from distinv.inventory.protocol.commands import Fulfill, Metadata, Release
+from distinv.inventory.protocol.commands import Fulfill, Kind, Metadata, Release
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import KeyUse, Record, replayed_outcome
 from distinv.inventory.protocol.outcomes import Accepted
@@ -153,7 +153,9 @@ async def apply_decision(
         return None
     decision = await _record(requests, first, sold_at)
     keys = (each.subject.key for each in decision.effects if isinstance(each.subject, KeyUse))
-    about, key = decision.effects[0].about, next(keys, None)
+    # The correction of a late sale comes before the sale's own effect.
+    about = next(each.about for each in decision.effects if each.kind == Kind.FULFILL)
+    key = next(keys, None)
 
     async def complete(number: int) -> Accepted:
         # There can be extra reservations if a caller resumed after the idempotency key of its step

@@ -31,7 +31,15 @@ from distinv.errors import (
     TimedOut,
     Unavailable,
 )
-from distinv.inventory.protocol.commands import Command, Commit, Fulfill, Metadata, Reserve, Ship
+from distinv.inventory.protocol.commands import (
+    Command,
+    Commit,
+    Fulfill,
+    Metadata,
+    NeverLate,
+    Reserve,
+    Ship,
+)
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Reservation
@@ -229,7 +237,10 @@ class Order:
     async def _reserve(self, number: int, reference: str, step: str) -> Reservation:
         ship = self._parts[number][0]
         assert isinstance(ship, Ship)
-        reserve = Reserve(ship.lines, ship.location, TTL_US, Metadata(reference=reference))
+        # A partition whose protocol lacks `late="apply"` must reject the order before it is sold.
+        occurred = ship.about.occurred if isinstance(ship.about.occurred, NeverLate) else None
+        about = Metadata(reference=reference, occurred=occurred)
+        reserve = Reserve(ship.lines, ship.location, TTL_US, about)
         call = Call((reserve,), self._step_key(reference, step), last_reservation)
         return await self._requests.call(number, call)
 
@@ -280,8 +291,8 @@ def _as_one(ships: Sequence[Ship]) -> Ship:
         return ships[0]
     if any(ship.about != ships[0].about for ship in ships):
         raise InvalidRequest(
-            "all lines of a multi-partition order must have the same reason, reference, note "
-            "and time"
+            "all lines of a multi-partition order must have the same reason, reference, note, "
+            "time and `late` option"
         )
     lines = [
         replace(line, location=line.location or ship.location)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from attrs import evolve
 from msgspec.structs import replace
 
 from distinv.api import query_builders
@@ -14,9 +15,9 @@ from distinv.inventory.protocol.declarations import ItemEntry, Stock
 from distinv.inventory.protocol.queries import Unknown
 from distinv.inventory.protocol.rejections import Reason, code_of, message_of
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import MAIN, Shortage
+from distinv.model import MAIN, Level, Shortage
 from distinv.partitions.requests import Requests
-from distinv.partitions.results import NO_SEQ, shortage_error
+from distinv.partitions.results import NO_SEQ, may_be_late, shortage_error
 
 _Key = tuple[str, str]
 """A SKU and a location."""
@@ -36,22 +37,24 @@ async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operat
     for index, operation in share.items():
         for sku, _ in named[index]:
             _check_item(sku, operation, index, unknown)
-    available: dict[_Key, int] = {}
-    reserved: dict[_Key, int] = {}
+    levels: dict[_Key, Level] = {}
     for start in range(0, len(keys), LIMITS.lines_per_command):
         prepared = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
         for level in await requests.query(number, prepared):  # This may raise UnknownLocation.
-            available[level.sku, level.location] = level.available
-            reserved[level.sku, level.location] = level.reserved + level.committed
-    for index in share:
+            levels[level.sku, level.location] = level
+    for index, operation in share.items():
         shortages = []
         for key, stock in named[index].items():
-            delta = stock.delta
-            if stock.on_hand is not None:
-                delta = stock.on_hand - reserved[key] - available[key]
-            if available[key] + delta < 0:
-                shortages.append(Shortage(*key, -delta, available[key]))
-            available[key] += delta
+            level = levels[key]
+            delta = stock.delta if stock.on_hand is None else stock.on_hand - level.on_hand
+            free = level.on_hand - level.reserved - level.committed
+            # Backorders hinder only sales.
+            supply = level.available if isinstance(operation, c.Ship) else free
+            if supply + delta < 0:
+                shortages.append(Shortage(*key, -delta, supply))
+            # Later operations cannot rely on units that a count may already contain.
+            if delta < 0 or not may_be_late(operation):
+                levels[key] = evolve(level, on_hand=level.on_hand + delta)
         if shortages:
             error = shortage_error(shortages)
             error.operation = index
@@ -87,6 +90,8 @@ async def _check_empty(requests: Requests, number: int, location: str) -> None:
         page = await requests.query(number, prepared)
         if any(level.on_hand for level in page):
             raise _rejection(Reason.LOCATION_HAS_STOCK, location, 0)
+        if any(level.waiting for level in page):
+            raise _rejection(Reason.HAS_BACKORDERS, location, 0)
         if (after := page.next) is None:
             return
 

@@ -8,7 +8,7 @@ from attrs import astuple
 from msgspec.structs import replace
 
 from distinv.errors import DistinvError, IdempotencyKeyReused, InsufficientStock
-from distinv.inventory.protocol.commands import Operation
+from distinv.inventory.protocol.commands import Kind, Operation
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rejections import Reason, message_of
 from distinv.model import Shortage
@@ -26,17 +26,20 @@ def merged(outcomes: Collection[Accepted]) -> Accepted:
         tuple(replace(row, version=NO_SEQ) for each in outcomes for row in each.locations),
         all(each.replayed for each in outcomes),
         tuple(row for each in outcomes for row in each.reservations),
+        already_counted=tuple(row for each in outcomes for row in each.already_counted),
     )
 
 
 def in_line_order(accepted: Accepted, operations: Sequence[Operation]) -> Accepted:
-    """Return `accepted` with its levels sorted in the order of the command's SKUs."""
+    """Return `accepted` with its lines sorted in the order of the command's SKUs."""
     positions: dict[str, int] = {}
     for operation in operations:
         for line in getattr(operation, "lines", (operation,)):
             positions.setdefault(getattr(line, "sku", ""), len(positions))
     return replace(
-        accepted, levels=tuple(sorted(accepted.levels, key=lambda row: positions[row.sku]))
+        accepted,
+        levels=tuple(sorted(accepted.levels, key=lambda row: positions[row.sku])),
+        already_counted=tuple(sorted(accepted.already_counted, key=lambda row: positions[row[0]])),
     )
 
 
@@ -66,6 +69,28 @@ def shortage_error(shortages: Sequence[Shortage]) -> InsufficientStock:
     else:
         text = message_of(Reason.TOO_FEW, values)
     return InsufficientStock(text, shortages=tuple(shortages), seq=NO_SEQ)
+
+
+def may_be_late(operation: Operation) -> bool:
+    """Return whether a physical count may already contain an operation's movement."""
+    return type(operation.about.occurred) is int and operation.kind != Kind.SET_ON_HAND
+
+
+def with_advice_for_late(error: InsufficientStock) -> InsufficientStock:
+    """Add to the error of a possibly late movement that its shortages may not be real.
+
+    Only the command itself can tell whether a count contains it, but a multi-partition command is
+    checked against the stock before it is sent.
+    """
+    advised = InsufficientStock(
+        f"{error} This command spans several partitions, so it needs the stock even if a count "
+        "already contains it. If it happened before the last count, send each group from "
+        ".split(lines) separately, with its own idempotency key.",
+        shortages=error.shortages,
+        seq=error.seq,
+    )
+    advised.operation = error.operation
+    return advised
 
 
 def key_reused(key: str, number: int, seq: int) -> IdempotencyKeyReused:

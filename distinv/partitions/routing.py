@@ -31,6 +31,8 @@ NO_STOCKTAKES = (
     "a stocktake covers a single partition; select one with .partition(sku) or .partitions, or "
     "pass --cluster NAME-1 on the command line"
 )
+RESERVING = (c.Kind.RESERVE, c.Kind.BACKORDER)
+"""The kinds of operations that create a reservation."""
 
 _IDS = 10**12
 """Multiplier for global reservation ids. For example, reservation 7 of partition 2 has the id
@@ -107,7 +109,7 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
 
 
 def _split_operation(operation: c.Operation, count: int) -> dict[int, c.Operation]:
-    if isinstance(operation, c.Reserve) and operation.about.reference.startswith(RESERVED):
+    if operation.kind in RESERVING and operation.about.reference.startswith(RESERVED):
         raise InvalidRequest(f"a reservation's reference must not begin with {RESERVED!r}")
     targets = operation.touches()
     if hasattr(operation, "lines") and all(type(each) is d.Stock for each in targets):
@@ -116,6 +118,14 @@ def _split_operation(operation: c.Operation, count: int) -> dict[int, c.Operatio
             lines.setdefault(partition_number(line.sku, count), []).append(line)
         return {number: replace(operation, lines=tuple(own)) for number, own in lines.items()}
     numbers, *others = {partitions_of(each, count): None for each in targets}
+    if others and isinstance(operation, c.Amend):
+        sku = next(
+            at.sku for at in operation.lines if partition_number(at.sku, count) not in numbers
+        )
+        raise InvalidRequest(
+            f"reservation {operation.reservation} is in partition {numbers[0]}, but {sku!r} is in "
+            f"partition {partition_number(sku, count)}; reserve that SKU separately"
+        )
     if others:
         raise InvalidRequest(
             f"this {operation.kind.name.lower()} operation spans several partitions and cannot "

@@ -23,15 +23,21 @@ from distinv.inventory.protocol.outcomes import Accepted
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import Requests, raise_first, try_each
 from distinv.partitions.results import combine_errors, key_reused, merged
-from distinv.partitions.routing import RESERVED, Parts
+from distinv.partitions.routing import RESERVED, RESERVING, Parts
 
 
 def check_can_be_split(operations: Sequence[c.Operation]) -> None:
     """Raise InvalidRequest if the command must be atomic and so cannot be split."""
-    if any(isinstance(each, c.Reserve) for each in operations):
+    if any(each.kind in RESERVING for each in operations):
         raise InvalidRequest(
-            "a reservation cannot span several partitions; reserve each SKU, or each group from "
-            ".split(lines), separately"
+            "a reservation cannot span several partitions; reserve or backorder each SKU, or each "
+            "group from .split(lines), separately"
+        )
+    if any(isinstance(each, c.ShipFrom) for each in operations):
+        raise InvalidRequest(
+            "`locations` and `keep` cannot be used for an order that spans several partitions; "
+            "name the location of each line instead, or reserve each group from .split(lines) "
+            "with these options and then fulfill the reservations"
         )
     if c.kind_of(operations) == "execute" or not all(map(_is_splittable, operations)):
         raise InvalidRequest(
