@@ -38,7 +38,7 @@ MEMORY = Path("/dev/shm")
 
 
 def test_reference_model_covers_every_builder_and_operation() -> None:
-    """A failure means that `distinv/testing/reference/operations.py` lacks an entry."""
+    """A failure means that `distinv/testing/reference/` lacks an entry."""
     assert set(COMMANDS) == set(calls.__all__) - {"Call", "execute"}
     state, draw = ReferenceModel().state, Draw(Random(0))
     drawn = [build([(name, draw.arguments(name, state))]) for name in [*COMMANDS] * 30]

@@ -10,7 +10,8 @@ from distinv.api.calls import Call
 from distinv.api.values import receipt_of
 from distinv.inventory.protocol.commands import Archive
 from distinv.model import Receipt
-from distinv.testing.reference.operations import Definition, Draw, Rejection, Row, State
+from distinv.testing.reference.declarations import Definition, Draw
+from distinv.testing.reference.state import OPEN_STATES, Rejection, Row, State
 
 
 def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
@@ -29,7 +30,7 @@ def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
         for number, row in list(table.items()):
             # An expiry with this version happened after the command.
             last = seq - (row["state"] == "expired")
-            if row["state"] not in ("held", "committed", "open") and row["version"] <= last:
+            if row["state"] not in OPEN_STATES and row["version"] <= last:
                 del table[number]
 
 

@@ -20,17 +20,10 @@ from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import EPOCH, Line
 from distinv.testing.reference.archiving import ARCHIVE, archive_call
-from distinv.testing.reference.operations import (
-    COMMANDS,
-    QUERIES,
-    Definition,
-    Draw,
-    Rejection,
-    Row,
-    State,
-    settle,
-    sums,
-)
+from distinv.testing.reference.declarations import Definition
+from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
+from distinv.testing.reference.reservations import end, ready_backorders
+from distinv.testing.reference.state import OPEN_STATES, Rejection, Row, State, matching, sums
 from distinv.wire.frame import PROTOCOL_VERSIONS
 
 Operation: TypeAlias = tuple[str, Row]
@@ -44,7 +37,7 @@ OPENING: Sequence[Operation] = (
 )
 """Setup operations that create the default items and locations and add some stock."""
 
-OPTIONS = ("reason", "reference", "note", "occurred_at")
+OPTIONS = ("reason", "reference", "note", "occurred_at", "late")
 """The keyword arguments that every command takes."""
 
 
@@ -79,6 +72,8 @@ class ReferenceModel:
         self.state = State(limits or Limits(), protocol)
         self.changes: list[Row] = []
         """All changes that a watch should report, without their resume tokens."""
+        self._ready: list[int] = []
+        """The ids of the backorders that were ready when the signals were last reported."""
         self._keys: dict[str, tuple[object, int, Result]] = {}
         """Maps each idempotency key to the payload, time and result of the command that used the
         key.
@@ -116,6 +111,7 @@ class ReferenceModel:
         self.state, state.history[state.seq] = state, effects
         self._report_change()
         self._report_signals()
+        counts = [row for table, row in effects.subjects if table == "counts"]
         receipt = {
             "seq": state.seq,
             "at": state.time_us,
@@ -123,6 +119,13 @@ class ReferenceModel:
             "idempotency_key": key,
             "replayed": False,
             "reservations": [row for table, row in effects.subjects if table == "reservations"],
+            "already_counted": [
+                {"sku": entry["sku"], "quantity": -entry["delta"], "location": entry["location"]}
+                for entry in matching(effects.entries, kind="already_counted")
+            ],
+            "superseded": [
+                line for row in matching(counts, state="applied") for line in row["lines"]
+            ],
         }
         result = Result(receipt, receipt if value is None else value, effects.subjects)
         if key is not None:
@@ -197,7 +200,7 @@ class ReferenceModel:
             self.state.effects.operations.append(
                 {"kind": "expire", "reason": "", "reference": None}
             )
-            settle(self.state, row, "expired")
+            end(self.state, row, "expired")
             self._report_change()
         if due:
             self._report_signals()
@@ -209,7 +212,7 @@ class ReferenceModel:
         """
         self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
         for number, row in self.state.reservations.items():
-            if row["state"] in ("held", "committed"):
+            if row["state"] in OPEN_STATES:
                 expires_at = row["expires_at"] and row["expires_at"] + time_us
                 later = {"created_at": time_us, "expires_at": expires_at}
                 self.state.reservations[number] = row | later
@@ -236,7 +239,7 @@ class ReferenceModel:
         )
 
     def _report_signals(self) -> None:
-        """Report when an item runs low on stock, runs out, or is restocked."""
+        """Report when an item runs low, runs out or is restocked, and when a backorder is ready."""
         state = self.state
         for sku in sorted(state.reorder_points):
             row = state.threshold(sku)
@@ -250,6 +253,12 @@ class ReferenceModel:
             ):
                 if raised:
                     self._report(kind, [row], reason="", reference=None, lines=[], entries=[])
+        was_ready, self._ready = self._ready, ready_backorders(state)
+        for number in self._ready:
+            if number not in was_ready or number in state.effects.requeued:
+                row = state.reservations[number]
+                about = {"reason": "", "reference": row["reference"]}
+                self._report("backorder_ready", [row], **about, lines=[], entries=[])
 
     def _report(self, kind: str, subjects: list[Row], **fields: Any) -> None:
         when = {"seq": self.state.seq, "at": self.state.time_us}
@@ -290,14 +299,16 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
 def _payload(name: str, arguments: Row) -> Row:
     """Return the parts of a command that a retry must not change.
 
-    The note is left out, and the order lines are normalized.
+    The note and the timing are left out, and the order lines are normalized.
     """
     about, own = _split(name, arguments)
     bound = signature(COMMANDS[name].run).bind(None, **own)
     bound.apply_defaults()
-    payload: Row = bound.arguments | about | {"note": None, "occurred_at": None}
+    payload: Row = bound.arguments | about | {"note": None, "occurred_at": None, "late": None}
     if payload.get("lines") is not None:
-        payload["lines"] = sums(payload["lines"], payload.pop("location", ""))
+        # The location of a reversal is where the goods go, and no default for its lines.
+        location = "" if name == "reverse" else payload.pop("location", "")
+        payload["lines"] = sums(payload["lines"], location)
     return payload
 
 

@@ -436,7 +436,7 @@ class SimClient(Process):
             case queries.Failure(code="unknown_item" | "unknown_location"):
                 return
             case queries.Levels(levels=(row,)):
-                state = row.on_hand, row.reserved, row.committed
+                state = row.on_hand, row.reserved, row.committed, row.waiting
             case queries.Reservations(reservations=(reservation,)):
                 state = State(reservation.state).name.lower()
             case queries.Failure(code="unknown_reservation"):

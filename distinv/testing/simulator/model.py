@@ -30,10 +30,10 @@ from distinv.wire.batch import (
 )
 
 HistoryPosition: TypeAlias = tuple[int, int]
-"""A position in the history, as a (seq, expiries) pair.
+"""A position in the history, as a (seq, rows) pair.
 
-`seq` identifies the latest command. `expiries` counts the log entries since that command in which a
-reservation expired.
+`seq` identifies the latest command. `rows` counts the history rows since that command, each of
+which holds either expiries or signals of ready backorders.
 """
 
 
@@ -171,10 +171,15 @@ class LogModel(ReferenceModel):
     # --- state by history position ------------------------------------------------------------
 
     def _note_changes(self) -> None:
+        is_row_open = False
         for change in self.changes[len(self.positions) :]:
+            if change["kind"] == "backorder_ready" and not is_row_open:
+                # These signals have their own rows, which are limited like those of expiries.
+                self.position = self.seq, self.position[1] + 1
+                is_row_open = self.state.limits.reservations_expired > 1
             self.positions.append(self.position)
             for row in change["lines"]:
-                counts = row["on_hand"], row["reserved"], row["committed"]
+                counts = row["on_hand"], row["reserved"], row["committed"], row["waiting"]
                 self._note_step((row["sku"], row["location"]), counts)
             for row in change["subjects"]:
                 if "expires_at" in row:
@@ -195,5 +200,5 @@ class LogModel(ReferenceModel):
         steps = self._steps.get(what, [])
         first = bisect(steps, (seq, 0), key=lambda step: step[0])
         last = bisect(steps, seq, key=lambda step: step[0][0])
-        nothing = (0, 0), None if isinstance(what, int) else (0, 0, 0)
+        nothing = (0, 0), None if isinstance(what, int) else (0, 0, 0, 0)
         return [steps[first - 1] if first else nothing, *steps[first:last]]

@@ -1,0 +1,127 @@
+"""The rules that relate movements to physical counts, and counts to each other.
+
+A count sees every movement that happened before it, whenever that movement is booked.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from distinv.testing.reference.state import (
+    ORDERS_SINCE,
+    LevelKey,
+    Moment,
+    Quantities,
+    Row,
+    State,
+    matching,
+    negated,
+)
+
+NOW = Moment()
+"""The moment of a movement that happens as it is booked, and so precedes no count."""
+_LATE_AFTER_US = 5 * 60 * 1_000_000
+
+
+def movement_moment(state: State) -> Moment:
+    """Return when the current operation's movements happened."""
+    at = state.about["occurred_at"]
+    if at is None or state.time_us - at < _LATE_AFTER_US or state.about["late"] == "apply":
+        return NOW
+    return Moment(time_us=at)
+
+
+def count_moment(state: State) -> Moment:
+    """Return when the current operation's count happened. Older protocols do not record this."""
+    if state.protocol < ORDERS_SINCE:
+        return Moment(0, float("-inf"))
+    at = state.about["occurred_at"]
+    return Moment(state.seq, state.time_us if at is None else min(at, state.time_us))
+
+
+def is_counted(state: State, key: LevelKey, moment: Moment) -> bool:
+    """Return whether an applied count has seen a movement."""
+    return any(moment.precedes(count) for _, count in state.applied_counts.get(key, ()))
+
+
+def uncounted(
+    state: State, wanted: Quantities, moments: Mapping[LevelKey, Moment] | None = None
+) -> Quantities:
+    """Return the quantities that will change `on_hand`, and so must be in stock."""
+    moments = moments or dict.fromkeys(wanted, movement_moment(state))
+    return {key: each for key, each in wanted.items() if not is_counted(state, key, moments[key])}
+
+
+def book(
+    state: State, deltas: Quantities, moments: Mapping[LevelKey, Moment] | None = None
+) -> None:
+    """Book movements, which by default happened at the time that the operation states."""
+    stated = movement_moment(state)
+    when = moments or dict.fromkeys(deltas, stated)
+    moving = uncounted(state, deltas, when)
+    corrections = negated({key: each for key, each in deltas.items() if key not in moving})
+    about = {"kind": "already_counted", "reason": "count", "note": None}
+    # Units are added first, so that no ledger entry shows a negative stock.
+    state.move({key: each for key, each in corrections.items() if each > 0}, **about)
+    state.move(deltas)
+    state.move({key: each for key, each in corrections.items() if each < 0}, **about)
+    state.effects.moments |= dict.fromkeys(deltas, Moment(state.seq, stated.time_us))
+
+    def revise(key: LevelKey, line: Row, counted: Moment) -> Row:
+        is_seen = key in moving and when[key].precedes(counted)
+        return expecting(line, moving[key]) if is_seen else line
+
+    revise_open_lines(state, revise)
+
+
+def add_count(state: State, key: LevelKey, moment: Moment) -> None:
+    """Record that a physical count has been applied to a level."""
+    if moment.seq:
+        state.applied_counts[key] = (*state.applied_counts.get(key, ()), (state.seq, moment))
+
+
+def withdraw_count(state: State, key: LevelKey, seq: int) -> None:
+    """Treat a level as never counted if the reversed command at `seq` was its last count."""
+    if key in state.applied_counts and state.applied_counts[key][-1][0] == seq:
+        del state.applied_counts[key]
+
+
+# --- lines of open stocktakes -----------------------------------------------------------------
+
+
+def count_line(sku: str, counted: int, expected: int) -> Row:
+    row = {"sku": sku, "counted": counted, "expected": expected}
+    return row | {"variance": counted - expected, "superseded": False}
+
+
+def expecting(line: Row, more: int) -> Row:
+    return count_line(line["sku"], line["counted"], line["expected"] + more)
+
+
+def superseded(line: Row) -> Row:
+    return line | {"superseded": True}
+
+
+def revise_open_lines(state: State, revise: Callable[[LevelKey, Row, Moment], Row]) -> None:
+    """Pass each line that can still be applied through `revise`, with its level and moment."""
+    if state.protocol < ORDERS_SINCE:
+        return
+    for row in matching(state.counts.values(), state="open"):
+        revised = [
+            revise((line["sku"], row["location"]), line, state.counted_at[row["id"], line["sku"]])
+            for line in matching(row["lines"], superseded=False)
+        ]
+        if changed := [line for line in revised if line not in row["lines"]]:
+            put_lines(state, row, changed)
+
+
+def put_lines(state: State, count: Row, lines: list[Row]) -> None:
+    """Add lines to a stocktake, or replace them."""
+    by_sku = {line["sku"]: line for line in count["lines"] + lines}
+    put_count(state, count | {"lines": [by_sku[sku] for sku in sorted(by_sku)]}, lines)
+
+
+def put_count(state: State, row: Row, reported: list[Row]) -> Row:
+    """Store a stocktake and notify watches, which see only the lines in `reported`."""
+    state.counts[row["id"]] = row = row | {"version": state.seq}
+    return state.report("counts", row | {"lines": reported})

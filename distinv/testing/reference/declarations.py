@@ -1,0 +1,155 @@
+"""The registry of the model's commands and queries, and the source of their random arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from random import Random
+from typing import Any, TypeAlias, TypeVar
+
+from attrs import Factory, frozen
+
+from distinv.model import EPOCH, MAIN, Line
+from distinv.testing.reference.state import OPEN_STATES, Quantities, Row, State
+
+T = TypeVar("T")
+
+_DAYS = [datetime(2020, 1, day, tzinfo=UTC) for day in (1, 2, 3)]
+"""Dates for both movements and counts, so that either can come first even in a run of seconds."""
+_AGES_S = (-3_600, 1, 299, 300, 301, 3_600)
+"""Ages of events, on both sides of the five minutes after which a movement can be late."""
+
+
+@frozen
+class Draw:
+    """A source of random arguments. A name that is listed twice is drawn twice as often."""
+
+    random: Random
+    skus: Sequence[str] = ("A", "A", "B", "B", "C")
+    locations: Sequence[str] = (MAIN, MAIN, MAIN, MAIN, "back", "back", "hidden")
+    ttls: Sequence[float] = (1, 3, 5, 60, 60, 60)
+
+    def arguments(self, name: str, state: State) -> Row:
+        """Generate random arguments for a command or query, so that it is likely to succeed in
+        `state`.
+        """
+        if name in QUERIES:
+            return QUERIES[name].draw(self, state)
+        options: Row = {}
+        if self.one(False, True):
+            options["reference"] = self.reference()
+            options["reason"] = self.one(None, "damaged")
+            options["note"] = self.one(None, "by hand")
+        if self.one(False, False, True):
+            options["occurred_at"] = self.time(state)
+        if self.random.random() < 0.1:
+            options["late"] = self.one("auto", "apply", "apply")
+        return options | COMMANDS[name].draw(self, state)
+
+    def one(self, *choices: T) -> T:
+        return self.random.choice(choices)
+
+    def sku(self) -> str:
+        return self.one(*self.skus)
+
+    def location(self) -> str:
+        return self.one(*self.locations)
+
+    def ttl(self) -> float:
+        return self.one(*self.ttls)
+
+    def reference(self) -> str | None:
+        return self.one(None, "order", "invoice")
+
+    def time(self, state: State) -> datetime:
+        """Draw the time of an event, either long ago or close to the model's clock."""
+        now = EPOCH + timedelta(microseconds=state.time_us)
+        if now < _DAYS[-1] or self.one(True, True, False):
+            return self.one(*_DAYS)
+        return now - timedelta(seconds=self.one(*_AGES_S))
+
+    def prefix(self) -> Row:
+        return {"prefix": self.one("", "", self.sku()[:1])}
+
+    def search(self) -> Row:
+        sku = self.one(None, self.sku())
+        return {"sku": sku, "reference": self.reference(), "newest_first": self.one(False, True)}
+
+    def order(self) -> Row:
+        return {"lines": self.lines(located=True), "location": self.location()}
+
+    def part(self, whole: Quantities) -> list[Line]:
+        """Draw lines that are usually a part of `whole`, and sometimes all of it or more."""
+        keys = [key for key in whole if self.one(True, True, False)] or [*whole][:1]
+        lines = [
+            Line(sku, self.one(1, 1, 2, abs(whole[sku, name])), self.one(None, None, name))
+            for sku, name in keys
+        ]
+        return lines if lines and self.random.random() < 0.9 else lines + self.lines(located=True)
+
+    def lines(self, quantities: Sequence[int] = (1, 2, 3), *, located: bool = False) -> list[Line]:
+        """Generate a few random order lines. If `located` is true, some lines name their own
+        location.
+        """
+        return [
+            Line(
+                self.sku(),
+                self.one(*quantities),
+                self.one(None, self.location()) if located else None,
+            )
+            for _ in range(self.one(1, 1, 2, 3))
+        ]
+
+    def id(self, table: Mapping[int, Row]) -> int:
+        """Draw the id of a reservation or stocktake, usually one that is open."""
+        ids = [*table]
+        live = [each for each in ids if table[each]["state"] in OPEN_STATES]
+        others = [*ids, max(ids, default=0) + 1]
+        return self.one(*self.one(live, live, live, others) or others)
+
+
+Drawer: TypeAlias = Callable[[Draw, State], Row]
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+@frozen
+class Definition:
+    """One command or query of the model."""
+
+    run: Callable[..., Any]
+    draw: Drawer
+    reason: str = ""
+    """The reason to record in the ledger if the caller gives none."""
+    after: str = "receive"
+    """The prerequisite command, which creates the object that this command acts on."""
+    implied: Row = Factory(dict)
+    """Default options, if this command is a shorthand for another command."""
+
+
+COMMANDS: dict[str, Definition] = {}
+QUERIES: dict[str, Definition] = {}
+
+
+def command(
+    draw: Drawer, *, reason: str = "", after: str = "receive"
+) -> Callable[[Function], Function]:
+    """Return a decorator that registers a function as the model of a command.
+
+    The function returns the command's result, or None if the result is just a receipt.
+    """
+
+    def declare(run: Function) -> Function:
+        COMMANDS[run.__name__] = Definition(run, draw, reason, after)
+        return run
+
+    return declare
+
+
+def query(draw: Drawer = lambda draw, state: {}) -> Callable[[Function], Function]:
+    """Declare a query. For a paged query, the function returns the rows of all pages."""
+
+    def declare(run: Function) -> Function:
+        QUERIES[run.__name__] = Definition(run, draw)
+        return run
+
+    return declare

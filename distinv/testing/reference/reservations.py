@@ -1,0 +1,281 @@
+"""Reservations and backorders in the reference model."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+from distinv.model import MAIN, Line
+from distinv.testing.reference.counting import book, uncounted
+from distinv.testing.reference.declarations import Draw, command, query
+from distinv.testing.reference.sourcing import allocate, draw_sourced_order
+from distinv.testing.reference.state import (
+    OPEN_STATES,
+    Lines,
+    Quantities,
+    Rejection,
+    Row,
+    State,
+    added,
+    check_enough,
+    check_version,
+    check_within,
+    find,
+    lines_of,
+    matching,
+    negated,
+    placed,
+    quantities_of,
+    sums,
+)
+
+_STATES = ("held", "committed", "waiting", "fulfilled", "released", "expired")
+
+
+def _draw_reservation(draw: Draw, state: State) -> Row:
+    return {"reservation": draw.id(state.reservations)}
+
+
+def _draw_new_reservation(draw: Draw, state: State) -> Row:
+    ending: Row = draw.one({"ttl": draw.ttl()}, {"ttl": draw.ttl()}, {"commit": True})
+    return draw_sourced_order(draw, state) | ending
+
+
+@command(_draw_new_reservation)
+def reserve(
+    state: State,
+    lines: Lines,
+    ttl: float = 900,
+    location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+    commit: bool = False,
+) -> Row:
+    wanted = allocate(state, lines, location, locations, split, keep)
+    if commit:
+        return _create(state, wanted, "committed")
+    return _create(state, wanted, "held", _deadline(state, ttl))
+
+
+def _draw_backorder(draw: Draw, state: State) -> Row:
+    """Often order a little more than is available, so that a small delivery makes it ready."""
+    order, sku = draw.order(), draw.sku()
+    beyond = [Line(sku, state.level((sku, order["location"]))["available"] + draw.one(1, 2))]
+    return order | {"lines": draw.one(order["lines"], beyond), "at_most": draw.one(None, None, 5)}
+
+
+@command(_draw_backorder)
+def backorder(state: State, lines: Lines, location: str = MAIN, at_most: int | None = None) -> Row:
+    wanted = state.known_sums(lines, location)
+    _check_may_wait(state, wanted, at_most)
+    row = _create(state, wanted, "waiting")
+    if at_most is not None:
+        state.caps[row["id"]] = at_most
+    return row
+
+
+def _draw_amendment(draw: Draw, state: State) -> Row:
+    number = draw.id(state.reservations)
+    row = state.reservations.get(number, {"lines": [], "version": 0})
+    lines = [
+        Line(sku, max(0, quantity + draw.one(-2, -1, 0, 1, 2)), draw.one(None, location))
+        for (sku, location), quantity in quantities_of(row["lines"]).items()
+    ]
+    if not any(line.quantity for line in lines) or draw.one(False, False, True):
+        lines = lines[1:] + draw.lines(located=True)
+    return {
+        "reservation": number,
+        "lines": lines,
+        "location": draw.one(None, None, None, draw.location()),
+        "if_version": draw.one(None, None, None, row["version"], row["version"], 1),
+    }
+
+
+@command(_draw_amendment, after="reserve")
+def amend(
+    state: State,
+    reservation: int,
+    lines: Lines,
+    location: str | None = None,
+    if_version: int | None = None,
+) -> Row:
+    row = _open_reservation(state, reservation)
+    check_version(row, if_version)
+    before = quantities_of(row["lines"])
+    after = placed(sums(lines, location or ""), before, row["lines"][0]["location"])
+    changes = added(negated(before), after)
+    state.check_known(changes)
+    increases = {key: more for key, more in changes.items() if more > 0}
+    if row["state"] == "waiting":
+        _check_may_wait(state, increases, state.caps.get(reservation))
+    else:
+        state.check_for_sale(increases)
+    return _put(state, row, changes, lines=lines_of(added(before, changes)))
+
+
+@command(lambda draw, state: _draw_reservation(draw, state) | {"ttl": draw.ttl()}, after="reserve")
+def extend(state: State, reservation: int, ttl: float = 900) -> Row:
+    row = _open_reservation(state, reservation)
+    if row["state"] == "held":
+        expires_at = max(row["expires_at"], _deadline(state, ttl))
+        return _put(state, row, {}, expires_at=expires_at)
+    return state.report("reservations", row)
+
+
+@command(_draw_reservation, after="reserve")
+def commit(state: State, reservation: int) -> Row:
+    row = _open_reservation(state, reservation)
+    if row["state"] == "committed":
+        return state.report("reservations", row)
+    wanted = quantities_of(row["lines"])
+    _check_arrived(state, row, wanted)
+    return _put(state, row, wanted, state="committed", expires_at=None)
+
+
+def _draw_part(draw: Draw, state: State) -> Row:
+    number = draw.id(state.reservations)
+    lines = draw.part(quantities_of(state.reservations.get(number, {}).get("lines", ())))
+    return {"reservation": number} | draw.one({}, {"lines": lines}, {"lines": lines})
+
+
+@command(_draw_part, after="reserve")
+def release(state: State, reservation: int, lines: Lines | None = None) -> Row:
+    if lines is not None:
+        row = _open_reservation(state, reservation)
+        part = _part(row, lines, row["lines"][::-1])  # The least preferred locations go first.
+        return _put(state, row, part, **_without(row, part, "released"))
+    row = get_reservation(state, reservation)
+    if row["state"] == "fulfilled":
+        raise Rejection("reservation_closed", state="fulfilled")
+    if row["state"] in ("released", "expired"):
+        return state.report("reservations", row)
+    return end(state, row, "released")
+
+
+@command(_draw_part, reason="sold", after="reserve")
+def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
+    row = _open_reservation(state, reservation)
+    part = quantities_of(row["lines"]) if lines is None else _part(row, lines, row["lines"])
+    _check_arrived(state, row, uncounted(state, part))
+    fields = _without(row, part, "fulfilled")
+    if lines is None and not row["fulfilled"]:
+        del fields["lines"]  # A reservation that ends as a whole keeps its lines.
+    fulfilled = lines_of(added(quantities_of(row["fulfilled"]), part))
+    row = _put(state, row, {}, fulfilled=fulfilled, **fields)
+    state.about["reference"] = state.about["reference"] or row["reference"]
+    book(state, negated(part))
+    return row
+
+
+def end(state: State, row: Row, last_state: str) -> Row:
+    """Free all open units of a reservation."""
+    lines = [] if row["fulfilled"] else row["lines"]
+    freed = quantities_of(row["lines"])
+    return _put(state, row, freed, state=last_state, expires_at=None, lines=lines)
+
+
+def ready_backorders(state: State) -> list[int]:
+    """Return the ids of the backorders for which, as for all older ones, the goods are there."""
+    ready = []
+    claimed: Counter[tuple[str, str]] = Counter()
+    for row in state.reservations.values():
+        if row["state"] == "waiting":
+            wanted = quantities_of(row["lines"])
+            claimed.update(wanted)
+            if all(claimed[key] <= state.free(key) for key in wanted):
+                ready.append(row["id"])
+    return ready
+
+
+def _create(state: State, wanted: Quantities, first_state: str, until: int | None = None) -> Row:
+    row = {
+        "id": state.next_id("reservations"),
+        "lines": [],
+        "fulfilled": [],
+        "created_at": state.time_us,
+        "reference": state.about["reference"],
+        "actor": state.actor,
+    }
+    return _put(state, row, wanted, state=first_state, expires_at=until, lines=lines_of(wanted))
+
+
+def _put(state: State, before: Row, touched: Quantities, /, **fields: Any) -> Row:
+    """Store a changed reservation, and update the levels in `touched`."""
+    row = state.reservations[before["id"]] = before | fields | {"version": state.seq}
+    if len(row["lines"]) > len(before["lines"]):
+        live = [each for each in state.reservations.values() if each["state"] in OPEN_STATES]
+        if sum(len(each["lines"]) for each in live) > state.limits.reservations_max:
+            raise Rejection("rejected")
+    if row["lines"] != before["lines"]:
+        state.effects.requeued.add(row["id"])
+    for key in touched:
+        state.touch(key)
+    return state.report("reservations", row)
+
+
+def _part(row: Row, lines: Lines, order: list[Row]) -> Quantities:
+    """Return the open units that `lines` name, using the reservation's lines in this order."""
+    part = placed(sums(lines, ""), quantities_of(order), row["lines"][0]["location"])
+    check_within(part, quantities_of(order))
+    return part
+
+
+def _without(row: Row, part: Quantities, last_state: str) -> Row:
+    """Return the fields of a reservation that change when `part` is no longer open."""
+    rest = lines_of(added(quantities_of(row["lines"]), negated(part)))
+    return {"lines": rest} if rest else {"lines": [], "state": last_state, "expires_at": None}
+
+
+def _check_may_wait(state: State, wanted: Quantities, at_most: int | None) -> None:
+    for key in wanted:
+        state.check_sellable([key])
+        if state.items[key[0]]["discontinued"]:
+            raise Rejection("item_discontinued")
+    if at_most is not None:
+        check_enough(wanted, lambda key: max(0, at_most - state.level(key)["waiting"]))
+
+
+def _check_arrived(state: State, row: Row, wanted: Quantities) -> None:
+    if row["state"] == "waiting":
+        state.check_sellable(wanted)
+        state.check_free(wanted)
+
+
+def _deadline(state: State, ttl: float) -> int:
+    return state.time_us + round(ttl * 1_000_000)
+
+
+def _open_reservation(state: State, reservation: int) -> Row:
+    """Return a reservation, or raise Rejection if it is closed or expired.
+
+    A reservation counts as expired as soon as its expiry time has passed.
+    """
+    row = get_reservation(state, reservation)
+    overdue = row["state"] == "held" and row["expires_at"] <= state.time_us
+    if overdue or row["state"] == "expired":
+        raise Rejection("reservation_expired", state="expired")
+    if row["state"] in ("fulfilled", "released"):
+        raise Rejection("reservation_closed", state=row["state"])
+    return row
+
+
+# --- queries ----------------------------------------------------------------------------------
+
+
+@query(_draw_reservation)
+def get_reservation(state: State, reservation: int) -> Row:
+    return find(state.reservations, reservation, "unknown_reservation")
+
+
+@query(lambda draw, state: draw.search() | {"state": draw.one(None, *_STATES)})
+def list_reservations(
+    state: State, /, sku: str | None = None, newest_first: bool = False, **filters: str | None
+) -> list[Row]:
+    rows = [
+        row
+        for row in state.reservations.values()
+        if sku is None or matching(row["lines"] + row["fulfilled"], sku=sku)
+    ]
+    return matching(rows[::-1] if newest_first else rows, **filters)

@@ -1,0 +1,91 @@
+"""The choice of locations for an order in the reference model."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from distinv.model import Line
+from distinv.testing.reference.counting import NOW, is_counted
+from distinv.testing.reference.declarations import Draw
+from distinv.testing.reference.state import (
+    LevelKey,
+    Lines,
+    Moment,
+    Quantities,
+    Rejection,
+    Row,
+    State,
+    added,
+    find,
+    shortages,
+    split_lines,
+    sums,
+)
+
+_PLENTY = 10**18
+"""The supply for a late sale that a count has seen. Such a sale needs no stock."""
+
+
+def draw_sourced_order(draw: Draw, state: State) -> Row:
+    """Draw an order that may have a safety stock or a choice of locations."""
+    if draw.one(True, False):
+        return draw.order() | draw.one({}, {}, {}, {"keep": draw.one(1, 2)})
+    names = [draw.location(), *draw.random.sample(sorted({*draw.locations}), 2)]
+    sku = draw.sku()
+    stock = [state.level((sku, name))["available"] for name in {*names}]
+    needs_splitting = [Line(sku, draw.one(max(stock) + 1, sum(stock) or 1))]
+    return {
+        "lines": draw.one(needs_splitting, draw.lines(), draw.lines(located=True)),
+        "locations": names[draw.one(0, 0, 1) :],
+        "split": draw.one(True, True, False),
+        "keep": draw.one(0, 0, 0, 1),
+    }
+
+
+def allocate(
+    state: State,
+    lines: Lines,
+    location: str,
+    locations: Sequence[str] | None,
+    split: bool,
+    keep: int,
+    moment: Moment = NOW,
+) -> Quantities:
+    """Return the units that an order takes from each level."""
+    fixed, loose = split_lines(sums(lines, location if locations is None else ""))
+    state.check_known(fixed)
+    is_plain = locations is None and not keep
+    state.check_sellable(key for key in fixed if not (is_plain and is_counted(state, key, moment)))
+    for sku in loose:
+        find(state.items, sku, "unknown_item")
+    listed = [*dict.fromkeys(locations or ())]
+    names = [name for name in listed if find(state.locations, name, "unknown_location")["sellable"]]
+
+    def supply(key: LevelKey) -> int:
+        return _PLENTY if is_counted(state, key, moment) else state.for_sale(key, keep)
+
+    def plan(names: list[str]) -> tuple[Quantities, list[Row]]:
+        """Take each line from these locations in turn. Return the units and the shortages."""
+        taken, short = fixed, []
+        for sku, quantity in loose.items():
+            found = 0
+            for key in [(sku, name) for name in names]:
+                share = max(0, min(quantity - found, supply(key) - fixed.get(key, 0)))
+                taken, found = added(taken, {key: share}), found + share
+            if found < quantity:
+                label = ", ".join(names or listed)
+                short += shortages({(sku, label): quantity}, {(sku, label): found}.__getitem__)
+        return taken, short
+
+    # Of the single locations, this is the first that lacks the fewest units.
+    plans = [plan([name]) for name in names] or [plan([])]
+    taken, short = min(plans, key=lambda each: sum(map(_lack, each[1])))
+    if short and split:
+        taken, short = plan(names)
+    if short := shortages(fixed, supply) + short:
+        raise Rejection("insufficient_stock", shortages=short)
+    return taken
+
+
+def _lack(shortage: Row) -> int:
+    return int(shortage["requested"] - shortage["available"])

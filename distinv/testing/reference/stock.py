@@ -1,0 +1,206 @@
+"""Stock movements, levels and the ledger in the reference model."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from hashlib import sha256
+
+from attrs import evolve
+
+from distinv.model import MAIN, Line
+from distinv.testing.reference.counting import (
+    add_count,
+    book,
+    count_moment,
+    movement_moment,
+    revise_open_lines,
+    superseded,
+    uncounted,
+)
+from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
+from distinv.testing.reference.sourcing import allocate, draw_sourced_order
+from distinv.testing.reference.state import (
+    LevelKey,
+    Lines,
+    Moment,
+    Quantities,
+    Rejection,
+    Row,
+    State,
+    find,
+    matching,
+    negated,
+)
+
+
+def _all_available(state: State, location: str) -> list[Line]:
+    """Return order lines for all available stock at a location.
+
+    Removing that stock makes it possible to delete the location or its items.
+    """
+    rows = matching(list_levels(state), location=location)
+    return [Line(row["sku"], row["available"]) for row in rows if row["available"]]
+
+
+@command(lambda draw, state: draw.order(), reason="received", after="put_item")
+def receive(state: State, lines: Lines, location: str = MAIN) -> None:
+    quantities = state.known_sums(lines, location)
+    if any(state.items[sku]["discontinued"] for sku, _ in quantities):
+        raise Rejection("item_discontinued")
+    book(state, quantities)
+
+
+def _draw_shipment(draw: Draw, state: State) -> Row:
+    location = draw.location()
+    if everything := draw.one([], [], [], _all_available(state, location)):
+        return {"lines": everything, "location": location}
+    return draw_sourced_order(draw, state)
+
+
+@command(_draw_shipment, reason="other")
+def ship(
+    state: State,
+    lines: Lines,
+    location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+) -> None:
+    taken = allocate(state, lines, location, locations, split, keep, movement_moment(state))
+    book(state, negated(taken))
+
+
+COMMANDS["purchase"] = evolve(COMMANDS["ship"], implied={"reason": "sold"})
+
+
+@command(
+    lambda draw, state: {
+        "lines": draw.lines((-3, -2, -1, 1, 2, 3, 4)),
+        "location": draw.location(),
+    },
+    reason="correction",
+)
+def adjust(state: State, lines: Lines, location: str = MAIN) -> None:
+    deltas = state.known_sums(lines, location)
+    state.check_free(uncounted(state, negated(deltas)))
+    book(state, deltas)
+
+
+def _draw_new_level(draw: Draw, state: State) -> Row:
+    row = state.level((draw.sku(), draw.location()))
+    conditions: list[Row] = [
+        {"force": True},
+        {"if_version": row["version"]},
+        {"if_version": 1},
+        {"if_on_hand": row["on_hand"]},
+        {"if_on_hand": 3},
+    ]
+    arguments = {"sku": row["sku"], "location": row["location"], "quantity": draw.one(*range(10))}
+    return arguments | draw.one(*conditions) | draw.one({}, {"reason": "count"})
+
+
+@command(_draw_new_level, reason="correction")
+def set_on_hand(
+    state: State,
+    sku: str,
+    quantity: int,
+    location: str = MAIN,
+    if_version: int | None = None,
+    if_on_hand: int | None = None,
+    force: bool = False,
+) -> None:
+    row = level(state, sku, location)
+    if if_version not in (None, row["version"]) or if_on_hand not in (None, row["on_hand"]):
+        raise Rejection("stale_version", current=row)
+    key = sku, location
+    state.check_free({key: row["on_hand"] - quantity})
+    state.move({key: quantity - row["on_hand"]})
+    state.effects.moments[key] = Moment(state.seq)
+    if state.about["reason"] == "count":
+        add_count(state, key, count_moment(state))
+    revise_open_lines(state, lambda each, line, _: superseded(line) if each == key else line)
+
+
+def _draw_transfer(draw: Draw, state: State) -> Row:
+    source = draw.location()
+    destination = draw.one(*[each for each in draw.locations if each != source])
+    lines = draw.one([], _all_available(state, source)) or draw.lines()
+    return {"lines": lines, "source": source, "destination": destination}
+
+
+@command(_draw_transfer, reason="transfer")
+def transfer(state: State, lines: Lines, source: str, destination: str) -> None:
+    wanted = state.known_sums(lines, source)
+    state.check_known((sku, destination) for sku, _ in wanted)
+    state.check_free(uncounted(state, wanted))
+    deltas: Quantities = {}
+    for (sku, _), quantity in wanted.items():
+        deltas |= {(sku, source): -quantity, (sku, destination): quantity}
+    book(state, deltas)
+
+
+# --- queries ----------------------------------------------------------------------------------
+
+
+@query(lambda draw, state: {"sku": draw.sku(), "location": draw.location()})
+def level(state: State, sku: str, location: str = MAIN) -> Row:
+    state.check_known([(sku, location)])
+    return state.level((sku, location))
+
+
+@query(lambda draw, state: {"keys": [(draw.sku(), draw.location()) for _ in range(2)]})
+def levels(state: State, keys: Iterable[LevelKey]) -> list[Row]:
+    return [level(state, *key) for key in keys]
+
+
+def _draw_offer(draw: Draw, state: State) -> Row:
+    where: list[Row] = [{}, {"location": draw.location()}, {"locations": [draw.location(), MAIN]}]
+    return {"sku": draw.sku(), "keep": draw.one(0, 2)} | draw.one(*where)
+
+
+@query(_draw_offer)
+def available(
+    state: State,
+    sku: str,
+    location: str | None = None,
+    locations: Sequence[str] | None = None,
+    keep: int = 0,
+) -> int:
+    keys = [(sku, name) for name in ([location] if location else locations or state.locations)]
+    state.check_known(keys)
+    return sum(state.for_sale(key, keep) for key in {*keys})
+
+
+@query(
+    lambda draw, state: (
+        draw.prefix() | {"location": draw.one(None, draw.location()), "below": draw.one(None, 3)}
+    )
+)
+def list_levels(
+    state: State, prefix: str = "", location: str | None = None, below: int | None = None
+) -> list[Row]:
+    if location is not None:
+        find(state.locations, location, "unknown_location")
+    return [
+        row
+        for (sku, name), row in sorted(state.levels.items())
+        if sku in state.items and sku.startswith(prefix)
+        if name in state.locations and location in (None, name)
+        if below is None or row["available"] < below
+    ]
+
+
+@query(lambda draw, state: draw.search() | {"location": draw.one(None, draw.location())})
+def ledger(state: State, newest_first: bool = False, **filters: str | None) -> list[Row]:
+    entries = [entry for effects in state.history.values() for entry in effects.entries]
+    return matching(entries[::-1] if newest_first else entries, **filters)
+
+
+@query()
+def digest(state: State) -> Row:
+    on_hand: dict[str, int] = {}
+    for (sku, _), row in state.levels.items():
+        on_hand[sku] = on_hand.get(sku, 0) + row["on_hand"]
+    rows = sorted([sku, quantity] for sku, quantity in on_hand.items() if quantity)
+    return {"seq": state.seq, "value": sha256(json.dumps(rows).encode()).hexdigest()[:16]}
