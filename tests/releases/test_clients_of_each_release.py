@@ -1,21 +1,59 @@
-"""Real clients of the current and earlier releases, against a server with extended formats."""
+"""Real clients and state machines of earlier releases, together with the current release."""
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
+import time
+from contextlib import suppress
 from pathlib import Path
 
 import anyio
+import msgspec
 import pytest
+from any_release_machine import observe
+from anyio.streams.buffered import BufferedByteReceiveStream
+from random_commands import OPENING, RandomCommands
+from sweeps import sweep
 
 import distinv
+from distinv import calls
+from distinv.api.backend import backend_of
+from distinv.entry import Ballot, Entry, EntryKind, make_entry
+from distinv.inventory.apply.machine import Applied, StateMachine
+from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
+from distinv.model import EPOCH
 from distinv.testing.processes import ServerProcesses
+from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand, encode_batch
 
 HERE = Path(__file__).parent
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", HERE.parents[1])
 """The git repository. CI tests a copy without history, and sets this to the original."""
+NEW_OPERATIONS = [
+    OPENING,
+    calls.ship({"A": 8}, locations=["main", "back"], keep=1),
+    calls.reverse(2, {"A": 1}, location="back"),
+    calls.reverse(2, {"A": 1}, restock=False),
+    calls.reserve({"B": 8}, locations=["main", "back"], commit=True),
+    calls.amend(1, {"A": 1, "B": 7}),
+    calls.fulfill(1, {"B": 2}),
+    calls.release(1, {"B": 1}),
+    calls.backorder({"A": 2, "C": 2}),
+    calls.receive({"A": 1, "C": 3}),
+    calls.amend(2, {"C": 1}),
+    calls.commit(2),
+    calls.open_count(),
+    calls.record_count(1, {"A": 2, "B": 9}),
+    calls.record_count(1, {"A": 2}, add=True),
+    calls.remove_from_count(1, ["B"]),
+    calls.receive({"A": 1}, occurred_at=EPOCH),
+    calls.apply_count(1),
+    calls.purchase({"A": 2}, occurred_at=EPOCH),
+    calls.purchase({"A": 1}, occurred_at=EPOCH, late="apply"),
+    calls.put_item("A", barcodes=["036000291452"]),
+]
 
 
 @pytest.fixture
@@ -49,3 +87,71 @@ async def test_old_client_computes_correct_stock_with_a_newer_server(release: Pa
             )
     assert client.returncode == 0, client.stderr.decode()
     assert Path(client.stdout.decode().strip()).is_relative_to(release)
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("release", ["2a9a5a6"], indirect=True)
+async def test_old_live_stock_stays_correct_while_new_operations_run(
+    release: Path, quick_program: tuple[str, str]
+) -> None:
+    commands, seq = RandomCommands(seed=1, protocol=3), 0
+    async with ServerProcesses(1, program=quick_program) as servers, servers.client() as inventory:
+        script = HERE / "any_release_watcher.py", servers.cluster, servers.servers[0].place.bind
+        async with await anyio.open_process(
+            [sys.executable, *map(str, script)], env={"PYTHONPATH": str(release)}, stderr=None
+        ) as watcher:
+            output = BufferedByteReceiveStream(watcher.stdout)
+            assert await output.receive_until(b"\n", 10) == b"ready"
+            for step in range(len(NEW_OPERATIONS) + 40):
+                if step < len(NEW_OPERATIONS):
+                    seq = (await inventory.execute([NEW_OPERATIONS[step]])).seq
+                else:
+                    with suppress(distinv.Rejected, distinv.NotFound, distinv.InvalidRequest):
+                        call = commands.draw(seq, time.time_ns() // 1_000)
+                        commands.saw(outcome := await backend_of(inventory).send(call, None))
+                        seq = max(seq, outcome.seq)
+                await watcher.stdin.send(b"%d\n" % seq)
+                assert json.loads(await output.receive_until(b"\n", 10_000)) == {
+                    f"{each.sku} {each.location}": [each.on_hand, each.committed, each.available]
+                    for each in await inventory.list_levels()
+                    if each.on_hand
+                }
+            await watcher.stdin.aclose()
+            assert await watcher.wait() == 0
+
+
+def random_log(seed: int, protocol: int) -> list[Entry]:
+    """Return a log of the operations that protocols 1 and 2 have, with their rejections."""
+    machine, commands, entries = StateMachine(), RandomCommands(seed, protocol), []
+
+    def append(*batch: ClusterSettings | OpenCommand | SessionCommand) -> Applied:
+        time_us = (machine.time_us or 1_700_000_000_000_000) + 100_000_000
+        payload = encode_batch(list(batch))
+        entries.append(
+            make_entry(machine.position, Ballot(1, 7), time_us, EntryKind.COMMANDS, payload)
+        )
+        return machine.apply(entries[-1])[0]
+
+    session = append(*[ClusterSettings(2, ())] * (protocol - 1), OpenCommand(1, "till")).session
+    for number in range(1, 300):
+        call = commands.draw(machine.seq, machine.time_us) if number > 1 else OPENING
+        applied = append(SessionCommand(session, number, max(0, number - 5), call.encode()))
+        if isinstance(outcome := decode_outcome(applied.result), Accepted):
+            commands.saw(outcome)
+    machine.close()
+    return entries
+
+
+@pytest.mark.parametrize("release", ["2a9a5a6"], indirect=True)
+@pytest.mark.parametrize("seed", sweep(range(50), default=1))
+def test_old_server_stores_the_same_bytes_before_protocol_3(release: Path, seed: int) -> None:
+    logs = [random_log(seed, protocol) for protocol in (1, 2)]
+    old = subprocess.run(
+        [sys.executable, HERE / "any_release_machine.py"],
+        input=msgspec.msgpack.encode(logs),
+        env={"PYTHONPATH": str(release)},
+        stdout=subprocess.PIPE,
+        check=True,
+    )
+    for entries, expected in zip(logs, msgspec.msgpack.decode(old.stdout), strict=True):
+        assert observe(entries) == expected
