@@ -12,6 +12,7 @@ from distinv.cli.options import Commands, add_client, add_partitions, with_clien
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.progress import progress_bar
+from distinv.cli.times import add_moment
 from distinv.cli.undo import run_undo
 from distinv.errors import InvalidRequest
 
@@ -73,6 +74,7 @@ def add_to(commands: Commands) -> None:
     writing.add_argument(
         "--separator", metavar="CHARACTER", help="CSV field separator (default: comma)"
     )
+    add_moment(writing, "--at", "export the stock as it was at")
     for parser, run in ((reading, _import), (writing, _export)):
         add_client(parser)
         add_partitions(parser)
@@ -273,6 +275,7 @@ def _export(options: argparse.Namespace) -> int:
             what=options.what,
             format=format,
             for_excel=options.reader == "excel",
+            at=options.at,
             separator=_separator_of(options),
         ),
     )

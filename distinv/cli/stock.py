@@ -37,12 +37,12 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import say, show_lines
 from distinv.cli.problems import advising
-from distinv.cli.times import seq_or_time
+from distinv.cli.times import add_moment, seq_or_time
 from distinv.errors import InvalidRequest, QuantityExceeded
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
-    from distinv.model import Cursor, Item, LedgerEntry, Location, Page, Receipt
+    from distinv.model import Cursor, Item, LedgerEntry, Level, Location, Page, Receipt
 
 _ITEM_COLUMNS = ("sku", "name", "unit", "scale", "discontinued", "barcodes", "version")
 _LEDGER_COLUMNS = (
@@ -143,6 +143,7 @@ def _add_queries(commands: Commands) -> None:
     level = add_command(commands, "level", _level, "show the stock of one SKU at one location")
     level.add_argument("sku", metavar="SKU", help="item to show")
     level.add_argument("--location", default="main", help="location of the stock")
+    add_moment(level, "--at", "show the stock as it was at")
     add_local(level)
     levels = add_command(
         commands, "levels", _levels, "show the stock of several SKUs, or list all stock"
@@ -161,6 +162,7 @@ def _add_queries(commands: Commands) -> None:
     levels.add_argument(
         "--below", type=whole, help="list only levels with fewer units available than this"
     )
+    add_moment(levels, "--at", "show the stock as it was at")
     add_limit(levels)
     add_local(levels)
     available = add_command(
@@ -189,6 +191,7 @@ def _add_queries(commands: Commands) -> None:
     ledger.add_argument(
         "--since", type=seq_or_time, help="start at this seq, or at a time such as 2026-01-31T08:00"
     )
+    add_moment(ledger, "--until", "list the entries up to and including")
     ledger.add_argument("--newest-first", action="store_true", help="list the newest first")
     add_limit(ledger)
     add_local(ledger)
@@ -349,7 +352,9 @@ async def _put_location(
 def _level(options: argparse.Namespace) -> int:
     level = with_client(
         options,
-        lambda client: client.level(options.sku, options.location, **read_options_of(options)),
+        lambda client: client.level(
+            options.sku, options.location, at=options.at, **read_options_of(options)
+        ),
     )
     return show(options, level, LEVEL_COLUMNS, [level])
 
@@ -357,17 +362,36 @@ def _level(options: argparse.Namespace) -> int:
 def _levels(options: argparse.Namespace) -> int:
     reading = read_options_of(options)
     if options.sku:
-        keys = [(sku, options.location or "main") for sku in options.sku]
-        rows = list(with_client(options, lambda client: client.levels(keys, **reading)))
+        rows = with_client(options, lambda client: _named_levels(client, options))
         seq = rows[0].as_of
     else:
         rows, seq = read_pages(
             options,
             lambda client, after, limit: client.list_levels(
-                options.prefix, options.location, options.below, after, limit, **reading
+                options.prefix,
+                options.location,
+                options.below,
+                after,
+                limit,
+                at=options.at,
+                **reading,
             ),
         )
     return show(options, {"levels": rows, "as_of": seq}, LEVEL_COLUMNS, rows)
+
+
+async def _named_levels(client: InventoryClient, options: argparse.Namespace) -> list[Level]:
+    keys = [(sku, options.location or "main") for sku in options.sku]
+    at, reading = options.at, read_options_of(options)
+    if at is None:
+        return list(await client.levels(keys, **reading))
+    rows = []
+    for sku, location in keys:
+        rows.append(await client.level(sku, location, at=at, **reading))
+        if options.partitions is None:
+            # The stock at a time that has not passed yet can change between two queries.
+            at = rows[0].as_of
+    return rows
 
 
 def _available(options: argparse.Namespace) -> int:
@@ -381,7 +405,7 @@ def _available(options: argparse.Namespace) -> int:
 
 
 def _ledger(options: argparse.Namespace) -> int:
-    fields = ("sku", "location", "reference", "since", "newest_first")
+    fields = ("sku", "location", "reference", "since", "until", "newest_first")
     filters = {name: getattr(options, name) for name in fields} | read_options_of(options)
     archived_to = 0
 

@@ -1,4 +1,4 @@
-"""Argument types for points in time. A time without a zone is local time."""
+"""Options and argument types for points in time. A time without a zone is local time."""
 
 from __future__ import annotations
 
@@ -6,6 +6,17 @@ import argparse
 from datetime import date, datetime, time
 
 _EXAMPLE = "2026-01-31T08:00"
+
+
+def add_moment(parser: argparse.ArgumentParser, option: str, text: str) -> None:
+    """Add an option for the last seq or time to include. `text` starts its help."""
+    parser.add_argument(
+        option,
+        metavar="SEQ|TIME",
+        type=seq_or_closing_time,
+        help=f"{text} this seq or booking time; a date such as 2026-01-31 means the end of that "
+        "day in local time (default: now)",
+    )
 
 
 def seq_or_time(text: str) -> int | datetime:

@@ -1,0 +1,57 @@
+"""`--at` and `--until`: the stock and the ledger at an earlier seq or time."""
+
+from __future__ import annotations
+
+from datetime import date, datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+from command_line import stocked
+
+from distinv.cli.times import seq_or_closing_time, seq_or_time
+
+if TYPE_CHECKING:
+    from command_line import CommandLine
+
+
+def test_stock_and_ledger_are_read_at_a_seq_or_time(shop: CommandLine, tmp_path: Path) -> None:
+    stocked(shop, "past-1")
+    stocked(shop, "past-2")
+    sale = shop("ship", "past-1=3", "--json").json
+    last = shop("ship", "past-1=1", "past-2=1", "--json").json
+    day = datetime.fromisoformat(last["at"]).astimezone().date().isoformat()
+    file = tmp_path / "stock.csv"
+    for at, stock, deltas in (
+        (str(sale["seq"]), [7, 10], [10, -3]),
+        (sale["at"], [7, 10], [10, -3]),
+        (day, [6, 9], [10, -3, -1]),
+    ):
+        assert shop("level", "past-1", "--at", at, "--json").json["on_hand"] == stock[0]
+        for which in (("past-1", "past-2"), ("--prefix", "past-")):
+            levels = shop("levels", *which, "--at", at, "--json").json["levels"]
+            assert [level["on_hand"] for level in levels] == stock
+        ledger = shop("ledger", "--sku", "past-1", "--until", at, "--json").json["ledger"]
+        assert [entry["delta"] for entry in ledger] == deltas
+        assert shop("export", str(file), "--at", at).status == 0
+        assert f'"past-1","main",{stock[0]}\n' in file.read_text("utf-8")
+    before = shop("levels", "past-1", "past-2", "--at", "2001-01-01", "--json").json["levels"]
+    assert [level["on_hand"] for level in before] == [0, 0]
+
+
+def test_date_alone_covers_the_whole_local_day() -> None:
+    start, end = seq_or_time("2026-02-01"), seq_or_closing_time("2026-01-31")
+    assert isinstance(start, datetime)
+    assert isinstance(end, datetime)
+    assert (end.date(), start - end) == (date(2026, 1, 31), timedelta(microseconds=1))
+    assert seq_or_closing_time("2026-02-01T00:00") == start
+
+
+@pytest.mark.parametrize(
+    ("at", "text"),
+    [("2026-02-30", "neither a seq nor a time"), ("20260131", "20260131")],
+)
+def test_invalid_moment_is_reported(shop: CommandLine, at: str, text: str) -> None:
+    ran = shop("levels", "--at", at)
+    assert ran.status == 2
+    assert text in ran.err
