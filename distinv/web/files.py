@@ -16,7 +16,7 @@ from starlette.responses import StreamingResponse
 from distinv.errors import DistinvError, InvalidRequest
 from distinv.model import ImportReport
 from distinv.web.bodies import Upload
-from distinv.web.operations import Call, operation
+from distinv.web.operations import Call, operation, query_arguments
 from distinv.web.problems import RequestError
 from distinv.web.requests import ExportOptions, ImportOptions
 
@@ -67,7 +67,7 @@ async def export(call: Call, query: ExportOptions) -> str:
     folder = Path(await anyio.to_thread.run_sync(mkdtemp))
     path = folder / f"{what}.{query.format}"
     try:
-        await call.client.export(path, what=what, **asdict(query))
+        await call.client.export(path, what=what, **query_arguments(query))
     except BaseException:
         rmtree(folder)
         raise

@@ -11,6 +11,7 @@ from distinv import __version__
 from distinv.model import Change, Item, Level, Progress, Reservation
 from distinv.web.files import EXPORT_MEDIA
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation
+from distinv.web.requests import MOMENTS
 from distinv.web.schemas import Schemas
 from distinv.web.watching import EVENT_STREAM
 
@@ -148,6 +149,8 @@ def _part(name: str) -> dict[str, Any]:
 
 def _query(kind: type[msgspec.Struct], schemas: Schemas) -> list[dict[str, Any]]:
     found = schemas.inline(kind)
+    for name in found["properties"].keys() & MOMENTS:
+        found["properties"][name]["description"] = "A seq, or an ISO 8601 time with a time zone."
     return [
         {"name": name, "in": "query", "required": name in found["required"], "schema": schema}
         for name, schema in found["properties"].items()

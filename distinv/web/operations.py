@@ -32,6 +32,7 @@ from distinv.web.docstrings import summary_of
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import RequestError
 from distinv.web.requests import (
+    MOMENTS,
     Amendment,
     Availability,
     BasketQuery,
@@ -202,10 +203,7 @@ def query(
     """
 
     async def run(call: Call, query: ReadQuery) -> Any:
-        arguments = msgspec.structs.asdict(query)
-        for name, read in (("since", _seq_or_time), ("after", cursor)):
-            if name in arguments:
-                arguments[name] = read(arguments[name])
+        arguments = query_arguments(query)
         return await getattr(call.client, builder.__name__)(*_in_path(call, path), **arguments)
 
     operation("GET", path)(_named_after(builder, run, summary, query=kind))
@@ -232,6 +230,17 @@ def reads(query: ReadQuery) -> ReadOptions:
     return {"read": query.read, "min_seq": query.min_seq}
 
 
+def query_arguments(query: msgspec.Struct) -> dict[str, Any]:
+    """Convert a query string to keyword arguments. Raises InvalidRequest."""
+    arguments = msgspec.structs.asdict(query)
+    for name, text in arguments.items():
+        if name == "after":
+            arguments[name] = cursor(text)
+        elif name in MOMENTS:
+            arguments[name] = _seq_or_time(name, text)
+    return arguments
+
+
 def cursor(text: str | None) -> Any:
     """Decode a pagination cursor made by `encode_cursor`. Raises InvalidRequest."""
     if text is None:
@@ -245,15 +254,16 @@ def cursor(text: str | None) -> Any:
     return tuple(found) if isinstance(found, list) else found
 
 
-def _seq_or_time(text: str | None) -> int | datetime | None:
-    """Parse the `since` parameter. Raises InvalidRequest."""
+def _seq_or_time(name: str, text: str | None) -> int | datetime | None:
+    """Parse one of the parameters in `MOMENTS`. Raises InvalidRequest."""
     if text is None or (text.isdecimal() and len(text) < 19):
         return None if text is None else int(text)
     try:
         return datetime.fromisoformat(text)
     except ValueError:
         raise InvalidRequest(
-            "`since` must be a seq, or a time such as 2027-01-31T18:00Z."
+            f"`{name}` must be a seq, or a time such as 2027-01-31T18:00Z or "
+            "2027-01-31T19:00%2B01:00 (`+` must be encoded in a URL)."
         ) from None
 
 
@@ -436,7 +446,8 @@ async def amend(call: Call, body: Amendment) -> Reservation:
     """Replace the open lines of a reservation."""
     if call.conditions and body.if_version is not None:
         raise InvalidRequest("Send either `if_version` or a conditional header, not both.")
-    arguments = arguments_of("amend", body) | {"idempotency_key": call.idempotency_key}
+    arguments = arguments_of("amend", body)
+    arguments["idempotency_key"] = call.idempotency_key
     in_body = arguments.pop("if_version")
     return await call.send_if_met(
         partial(call.client.get_reservation, call.number),

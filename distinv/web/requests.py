@@ -201,6 +201,9 @@ def call_of(op: Op) -> calls.Call[Any]:
 Seq: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 Rows: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=1_000)]
 
+MOMENTS = ("at", "since", "until")
+"""Names of the query parameters that take a seq or an ISO 8601 time."""
+
 
 class ReadQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     """Consistency options of a query. `min_seq` limits how stale a `local` read can be."""
@@ -211,6 +214,7 @@ class ReadQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
 
 class LevelQuery(ReadQuery):
     location: str = MAIN
+    at: str | None = None
 
 
 class LocationQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
@@ -227,6 +231,7 @@ class Listing(ReadQuery):
 class LevelListing(Listing):
     location: str | None = None
     below: int | None = None
+    at: str | None = None
 
 
 class BasketQuery(ReadQuery):
@@ -256,7 +261,7 @@ class LedgerListing(PagedQuery):
     location: str | None = None
     reference: str | None = None
     since: str | None = None
-    """A seq or an ISO 8601 time."""
+    until: str | None = None
     newest_first: bool = False
 
 
@@ -290,3 +295,4 @@ class ExportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     format: Literal["csv", "jsonl", "xlsx"] = "csv"
     for_excel: bool = False
     separator: str | None = None
+    at: str | None = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from datetime import datetime, timedelta
+from urllib.parse import quote
 
 import anyio
 import pytest
@@ -249,6 +250,21 @@ async def test_items_are_found_by_barcode(call):
     assert (await found("A/1"), await found("other")) == (["MUG"], [])
 
 
+async def test_stock_and_ledger_can_be_read_at_a_seq_or_time(call):
+    sale = (await call("POST", "/ship", mugs(3))).json
+    await anyio.sleep(5)
+    await call("POST", "/ship", mugs(1))
+    for at in sale["seq"], sale["at"], quote(sale["at"].replace("Z", "+00:00")):
+        assert (await level(call, f"at={at}"))["on_hand"] == 7
+        first = (await call("GET", f"/levels?at={at}&limit=1")).json
+        second = (await call("GET", f"/levels?at={at}&after={first['next']}")).json
+        assert [each["on_hand"] for each in first["items"] + second["items"]] == [15, 7]
+        entries = (await call("GET", f"/ledger?until={at}")).json["items"]
+        assert [each["delta"] for each in entries] == [10, 15, -3]
+        rows = (await call("GET", f"/exports/levels?at={at}&format=jsonl")).body.splitlines()
+        assert [json.loads(row)["on_hand"] for row in rows] == [15, 7]
+
+
 async def test_execute_accepts_the_operations_of_an_order(call):
     sale = (await call("POST", "/purchase", mugs(2))).json["seq"]
     ops = [
@@ -268,20 +284,26 @@ async def test_execute_accepts_the_operations_of_an_order(call):
     assert (found["on_hand"], found["committed"], found["waiting"]) == (7, 2, 9)
 
 
-async def test_invalid_input_is_rejected_with_the_field_or_value_at_fault(call):
+async def test_invalid_input_is_rejected_with_its_cause(call):
     for method, path, body, name in (
         ("POST", "/ship", mugs(1, locations="main"), "locations"),
         ("POST", "/ship", mugs(1, locations=[]), "location"),
-        ("POST", "/ship", mugs(1, keep=-1), "-1"),
-        ("POST", "/ship", mugs(1, keep=2**70), str(2**70)),
+        ("POST", "/ship", mugs(1, keep=-1), "keep"),
+        ("POST", "/ship", mugs(1, keep=2**70), "keep"),
         ("POST", "/ship", mugs(1, late="never"), "late"),
         ("POST", "/receive", mugs(1, locations=BOTH), "locations"),
-        ("POST", "/backorders", mugs(1, at_most=-1), "-1"),
+        ("POST", "/backorders", mugs(1, at_most=-1), "at_most"),
         ("POST", AMEND, None, "lines"),
         ("POST", "/counts/1/remove", {"skus": "MUG"}, "skus"),
         ("PUT", "/items/MUG", {"barcodes": [36000291452]}, "barcodes"),
-        ("GET", "/available/MUG?keep=-1", None, "-1"),
-        ("GET", f"/available/MUG?keep={2**63}", None, str(2**63)),
+        ("GET", "/available/MUG?keep=-1", None, "an int from 0"),
+        ("GET", f"/available/MUG?keep={2**63}", None, "an int from 0"),
+        ("GET", "/levels?at=yesterday", None, "`at`"),
+        ("GET", "/levels/MUG?at=2027-01-31", None, "time zone"),
+        ("GET", "/levels/MUG?at=999", None, "999"),
+        ("GET", "/exports/levels?at=-1", None, "`at`"),
+        ("GET", "/exports/items?at=1", None, "only levels"),
+        ("GET", "/ledger?until=2027-01-31T19:00+01:00", None, "%2B"),
     ):
         rejected = await call(method, path, body)
         assert (rejected.status, name in rejected.json["detail"]) == (400, True), rejected.json
