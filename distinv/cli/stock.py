@@ -361,6 +361,8 @@ def _level(options: argparse.Namespace) -> int:
 
 def _levels(options: argparse.Namespace) -> int:
     reading = read_options_of(options)
+    if options.partitions is not None and isinstance(options.at, int):
+        raise InvalidRequest("each partition has its own seqs; give --at a date or a time")
     if options.sku:
         rows = with_client(options, lambda client: _named_levels(client, options))
         seq = rows[0].as_of

@@ -47,6 +47,12 @@ def test_date_alone_covers_the_whole_local_day() -> None:
     assert seq_or_closing_time("2026-02-01T00:00") == start
 
 
+def test_levels_of_several_partitions_cannot_be_read_at_a_seq(shop: CommandLine) -> None:
+    ran = shop("levels", "a", "b", "--at", "3", "--partitions", "2")
+    assert ran.status == 2
+    assert "give --at a date or a time" in ran.err
+
+
 @pytest.mark.parametrize(
     ("at", "text"),
     [("2026-02-30", "neither a seq nor a time"), ("20260131", "20260131")],
