@@ -11,6 +11,11 @@ from distinv.testing.reference.operations import COMMANDS, Draw
 
 LIMITS = Limits(keys_max=3, reservations_max=5, counts_max=2, levels_cached=4, page_scan_rows=5)
 """Limits small enough for random commands to reach."""
+TOPICS = [
+    ["apply_count", "record_count", "set_on_hand", "reverse", "transfer"],
+    ["amend", "fulfill", "release", "backorder", "commit", "reverse"],
+]
+"""Groups of commands whose rules interact."""
 
 
 class Workload:
@@ -25,7 +30,8 @@ class Workload:
         self.draw = random.choice([Draw(random), one_item])
         self.model = ReferenceModel(LIMITS)
         self._names = ["receive", "ship", *["put_item"] * self.draw.one(0, 4)]
-        for name in random.sample([*COMMANDS], self.draw.one(3, 6, 9)):
+        topic = self.draw.one([], [], *TOPICS)
+        for name in topic * 2 + random.sample([*COMMANDS], 2 if topic else self.draw.one(3, 6, 9)):
             while name != "receive":
                 self._names.append(name)
                 name = COMMANDS[name].after

@@ -49,9 +49,9 @@ def anyio_backend():
 @cache
 def examples(name):
     """Return sequences of accepted commands that each end with a `name` command."""
-    assert name in MODELLED, f"add {name} to testing/reference/operations.py"
+    assert name in MODELLED, f"add {name} to the model in testing/reference/"
     found = []
-    for seed in range(8):
+    for seed in range(12):
         model = ReferenceModel()
         for step in OPENING:
             model.execute([step])
@@ -113,6 +113,25 @@ def changed_locations(record):
     return found
 
 
+def checked_locations(steps, store):
+    """Return the locations that a credential must cover even if their stock does not change."""
+    name, arguments = steps[-1]
+    if name == "reverse" and "location" not in arguments:
+        return changed_locations(store.machine._tables.ledger.record(arguments["seq"]))
+    if name in ("amend", "fulfill", "release"):
+        named = [line.location for line in getattr(operation_of(steps), "lines", ())]
+        return {
+            *named,
+            *(line.location for line in store.get_reservation(arguments["reservation"]).lines),
+        }
+    is_chosen = (
+        any(line.location is None for line in arguments["lines"])
+        if "locations" in arguments
+        else False
+    )
+    return set(arguments["locations"]) if is_chosen else set()
+
+
 @every_command
 def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name):
     for steps in examples(name):
@@ -123,6 +142,7 @@ def test_command_is_denied_at_a_location_that_the_credential_does_not_cover(name
         is_catalogue = operation.right == "catalogue"
         with store:
             assert bool(changed) != is_catalogue
+            changed |= checked_locations(steps, store)
             for foreign in () if is_catalogue else LOCATIONS:
                 own = [each for each in LOCATIONS if each != foreign]
                 claims = make_claims("till", operation.right, locations=own)
@@ -197,7 +217,10 @@ def test_incomplete_declaration_is_rejected():
 
 @every_command
 def test_documentation_lists_each_operation_correctly(name):
-    operation, route = operation_of(examples(name)[0]), route_of(name)
+    """The table describes the oldest form of each command."""
+    operations = map(operation_of, examples(name))
+    operation = min(operations, key=lambda each: each.__struct_config__.tag)
+    route = route_of(name)
     across = operation.across.name.lower().replace("_", " ")
     row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
     assert row in MANUAL.read_text("utf-8").splitlines(), f"docs/inventory.md lacks: {row}"
@@ -225,15 +248,15 @@ async def contents(client):
     """Return the inventory state, without the ids, versions and times that vary between runs."""
     return (
         [
-            (each.sku, each.name, each.scale, each.discontinued)
+            (each.sku, each.name, each.scale, each.discontinued, each.barcodes)
             for each in await client.list_items()
         ],
         [(each.name, each.sellable) for each in await client.list_locations()],
         [
-            (each.sku, each.location, each.on_hand, each.reserved, each.committed)
+            (each.sku, each.location, each.on_hand, each.reserved, each.committed, each.waiting)
             for each in await client.list_levels()
         ],
-        [(each.state, each.lines) for each in await client.list_reservations()],
+        [(each.state, each.lines, each.fulfilled) for each in await client.list_reservations()],
         [(each.sku, each.reorder_point) for each in await client.list_low_stock()],
         sorted((row.sku, row.delta, row.reference or "") for row in await client.ledger()),
     )
@@ -266,8 +289,18 @@ async def by_route(http, name, arguments):
 @pytest.mark.anyio
 @every_command
 async def test_http_request_has_the_same_effect_as_the_method(name):
-    *steps, (_, arguments) = examples(name)[0]
-    async with inventory_with(examples(name)[0]) as client:
+    for example in one_of_each_form(examples(name)):
+        await check_http(example)
+
+
+def one_of_each_form(found):
+    """Return an example for each operation type, since that depends on the arguments."""
+    return [*{type(operation_of(steps)): steps for steps in reversed(found)}.values()]
+
+
+async def check_http(example):
+    *steps, (name, arguments) = example
+    async with inventory_with(example) as client:
         expected = await contents(client)
     for send in by_route, by_execute:
         async with inventory_with(steps) as client:
@@ -278,9 +311,13 @@ async def test_http_request_has_the_same_effect_as_the_method(name):
             assert await contents(client) == expected
 
 
-def may_be_rejected(operation):
+def may_be_rejected(steps):
     """Return whether the manual allows a client with two partitions to reject the operation."""
+    operation = operation_of(steps)
     targets = operation.touches()
+    if steps[-1][0] == "amend":  # The reservation's own lines determine its partition.
+        created = [each for each in steps if each[0] == "reserve"]
+        targets = [*targets, *operation_of([created[operation.reservation - 1]]).touches()]
     if any(isinstance(each, d.OfStocktake | d.NewStocktake | d.OfCommand) for each in targets):
         return True
     numbers = {partition_number(each.sku, 2) for each in targets if hasattr(each, "sku")}
@@ -293,7 +330,7 @@ async def test_partitions_apply_a_command_fully_or_reject_it(name):
     """Examples that use `if_version` are skipped, because versions differ between partitions."""
     assert len({partition_number(sku, 2) for sku in "ABC"}) == 2
     usable = [each for each in examples(name) if not each[-1][1].get("if_version")]
-    for steps in usable[:3]:
+    for steps in [*one_of_each_form(usable), *usable[1:3]]:
         async with inventory_with((), partitions=2) as client:
             ids = {}
             for done, (method, arguments) in enumerate(steps):
@@ -302,7 +339,7 @@ async def test_partitions_apply_a_command_fully_or_reject_it(name):
                 try:
                     value = await getattr(client, method)(**arguments)
                 except InvalidRequest:
-                    assert may_be_rejected(operation_of(steps[: done + 1]))
+                    assert may_be_rejected(steps[: done + 1])
                     steps = steps[:done]
                     break
                 if method == "reserve":
@@ -325,7 +362,7 @@ def query_examples():
         model.execute([step])
     built = [
         query_builders.BUILDERS[name](**draw.arguments(name, model.state))
-        for name in QUERIES.keys() & query_builders.BUILDERS.keys()
+        for name in sorted(QUERIES.keys() & query_builders.BUILDERS.keys())
         for _ in range(8)
     ]
     return [each.query for each in built] + [

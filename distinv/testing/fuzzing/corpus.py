@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import UTC, datetime
 from functools import cache, partial
 from random import Random
 from typing import Any
@@ -36,6 +37,7 @@ from distinv.wire.stream import StreamReader
 PER_KIND_MAX = 60
 """Maximum number of examples per message type, because a run sends thousands of heartbeats."""
 DATAGRAMS_MAX = 2_000
+_LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
 
 
 @define
@@ -149,6 +151,10 @@ def work() -> list[Call[Any]]:
         calls.reserve({"apple": 1}, ttl=3_600, idempotency_key="cart-2"),
         calls.reserve({"apple": 1}, ttl=0.2),
         calls.execute([calls.receive({"apple": 4}), calls.ship({"apple": 2})]),
+        calls.set_on_hand("apple", 2, location="attic", force=True, reason="count"),
+        calls.receive({"apple": 1}, location="attic", occurred_at=_LONG_AGO),
+        calls.receive({"apple": 1}, location="attic", occurred_at=_LONG_AGO, late="apply"),
+        calls.backorder({"apple": 1}, location="attic", at_most=5),
         *(calls.receive({"apple": 1}) for _ in range(10)),
     ]
 
@@ -164,10 +170,16 @@ def _is_of(kind: type, operation: Operation) -> bool:
 
 def sample_queries() -> list[PreparedQuery[Any]]:
     """Return sample queries, including at least one of every kind."""
-    state, draw = ReferenceModel().state, Draw(Random(0), ("apple",), ("main",))
+    model, draw = ReferenceModel(), Draw(Random(0), ("apple",), ("main",))
+    for step in _INITIAL_STEPS:
+        model.execute([step])
+    drawn = {}
+    for name in [*QUERIES] * 20:
+        prepared = getattr(query_builders, name)(**draw.arguments(name, model.state))
+        drawn[name, type(prepared.query)] = prepared
     return [
         query_builders.level("apple"),
-        *(getattr(query_builders, name)(**draw.arguments(name, state)) for name in QUERIES),
+        *drawn.values(),
         query_builders.get_item("nothing"),
         query_builders.ledger(sku="apple", limit=3),
         query_builders.list_reservations(reference="cart-1"),

@@ -24,7 +24,7 @@ def archive(state: State, seq: int, fingerprint: int, step_lines: int) -> None:
         raise Rejection("rejected")
     if any(each <= seq for each in state.key_seqs):
         raise Rejection("rejected")
-    state.archived_to = seq
+    state.archived_to, state.archived_to_us = seq, state.history[seq].time_us
     state.history = {each: effects for each, effects in state.history.items() if each > seq}
     for table in (state.reservations, state.counts):
         for number, row in list(table.items()):

@@ -20,6 +20,7 @@ from distinv.testing.reference.state import (
 
 NOW = Moment()
 """The moment of a movement that happens as it is booked, and so precedes no count."""
+BEFORE_ALL = Moment(-1)
 _LATE_AFTER_US = 5 * 60 * 1_000_000
 
 
@@ -41,7 +42,8 @@ def count_moment(state: State) -> Moment:
 
 def is_counted(state: State, key: LevelKey, moment: Moment) -> bool:
     """Return whether an applied count has seen a movement."""
-    return any(moment.precedes(count) for _, count in state.applied_counts.get(key, ()))
+    counts = state.applied_counts.get(key, ())
+    return moment != NOW and any(moment.precedes(count) for _, count in counts)
 
 
 def uncounted(
@@ -106,7 +108,7 @@ def revise_open_lines(state: State, revise: Callable[[LevelKey, Row, Moment], Ro
     """Pass each line that can still be applied through `revise`, with its level and moment."""
     if state.protocol < ORDERS_SINCE:
         return
-    for row in matching(state.counts.values(), state="open"):
+    for row in state.open_rows("counts"):
         revised = [
             revise((line["sku"], row["location"]), line, state.counted_at[row["id"], line["sku"]])
             for line in matching(row["lines"], superseded=False)
@@ -123,5 +125,4 @@ def put_lines(state: State, count: Row, lines: list[Row]) -> None:
 
 def put_count(state: State, row: Row, reported: list[Row]) -> Row:
     """Store a stocktake and notify watches, which see only the lines in `reported`."""
-    state.counts[row["id"]] = row = row | {"version": state.seq}
-    return state.report("counts", row | {"lines": reported})
+    return state.report("counts", state.put("counts", row) | {"lines": reported})

@@ -23,7 +23,7 @@ from distinv.testing.reference.archiving import ARCHIVE, archive_call
 from distinv.testing.reference.declarations import Definition
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.reference.reservations import end, ready_backorders
-from distinv.testing.reference.state import OPEN_STATES, Rejection, Row, State, matching, sums
+from distinv.testing.reference.state import PastLevels, Rejection, Row, State, matching, sums
 from distinv.wire.frame import PROTOCOL_VERSIONS
 
 Operation: TypeAlias = tuple[str, Row]
@@ -211,11 +211,10 @@ class ReferenceModel:
         Existing idempotency keys and reservations are treated as if they were created at that time.
         """
         self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
-        for number, row in self.state.reservations.items():
-            if row["state"] in OPEN_STATES:
-                expires_at = row["expires_at"] and row["expires_at"] + time_us
-                later = {"created_at": time_us, "expires_at": expires_at}
-                self.state.reservations[number] = row | later
+        for row in self.state.open_rows("reservations"):
+            expires_at = row["expires_at"] and row["expires_at"] + time_us
+            later = {"created_at": time_us, "expires_at": expires_at}
+            self.state.reservations[row["id"]] = row | later
 
     # --- watches ------------------------------------------------------------------------------
 
@@ -226,7 +225,10 @@ class ReferenceModel:
         if any(each["kind"] == "apply_count" for each in effects.operations):
             operations = {at: each for at, each in operations.items() if each["kind"] != "release"}
         moving = [each for at, each in operations.items() if at in effects.touched_by]
-        lines = [self.state.levels[key] | {"delta": delta} for key, delta in effects.moved.items()]
+        rows = {key: self.state.levels[key] for key in effects.moved}
+        is_expiry = effects.operations[0]["kind"] == "expire"
+        self.state.past.append(PastLevels(self.state.seq, is_expiry, self.state.time_us, rows))
+        lines = [rows[key] | {"delta": delta} for key, delta in effects.moved.items()]
         for line in lines:
             del line["version"]
         self._report(

@@ -11,7 +11,6 @@ from distinv.testing.reference.counting import book, uncounted
 from distinv.testing.reference.declarations import Draw, command, query
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
 from distinv.testing.reference.state import (
-    OPEN_STATES,
     Lines,
     Quantities,
     Rejection,
@@ -180,12 +179,11 @@ def ready_backorders(state: State) -> list[int]:
     """Return the ids of the backorders for which, as for all older ones, the goods are there."""
     ready = []
     claimed: Counter[tuple[str, str]] = Counter()
-    for row in state.reservations.values():
-        if row["state"] == "waiting":
-            wanted = quantities_of(row["lines"])
-            claimed.update(wanted)
-            if all(claimed[key] <= state.free(key) for key in wanted):
-                ready.append(row["id"])
+    for row in matching(state.open_rows("reservations"), state="waiting"):
+        wanted = quantities_of(row["lines"])
+        claimed.update(wanted)
+        if all(claimed[key] <= state.free(key) for key in wanted):
+            ready.append(row["id"])
     return ready
 
 
@@ -203,11 +201,10 @@ def _create(state: State, wanted: Quantities, first_state: str, until: int | Non
 
 def _put(state: State, before: Row, touched: Quantities, /, **fields: Any) -> Row:
     """Store a changed reservation, and update the levels in `touched`."""
-    row = state.reservations[before["id"]] = before | fields | {"version": state.seq}
-    if len(row["lines"]) > len(before["lines"]):
-        live = [each for each in state.reservations.values() if each["state"] in OPEN_STATES]
-        if sum(len(each["lines"]) for each in live) > state.limits.reservations_max:
-            raise Rejection("rejected")
+    row = state.put("reservations", before | fields)
+    used = sum(len(each["lines"]) for each in state.open_rows("reservations"))
+    if len(row["lines"]) > len(before["lines"]) and used > state.limits.reservations_max:
+        raise Rejection("rejected")
     if row["lines"] != before["lines"]:
         state.effects.requeued.add(row["id"])
     for key in touched:

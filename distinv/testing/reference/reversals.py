@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from itertools import takewhile
 
-from distinv.testing.reference.counting import NOW, book, uncounted, withdraw_count
+from distinv.testing.reference.counting import BEFORE_ALL, NOW, book, uncounted, withdraw_count
 from distinv.testing.reference.declarations import Draw, command
 from distinv.testing.reference.state import (
     ORDERS_SINCE,
     Effects,
+    LevelKey,
     Lines,
+    Moment,
     Quantities,
     Rejection,
     Row,
@@ -17,6 +19,7 @@ from distinv.testing.reference.state import (
     added,
     check_within,
     find,
+    matching,
     negated,
     placed,
     sums,
@@ -64,11 +67,19 @@ def reverse(
         withdraw_count(state, key, seq)
     moments = None
     if not _describe(state, original, is_elsewhere, has_lines=lines is not None):
-        # A correction takes effect at the moment of the mistake.
-        moments = dict.fromkeys(deltas, NOW) if state.about["late"] == "apply" else original.moments
+        moments = dict.fromkeys(deltas, NOW) if state.about["late"] == "apply" else _when(original)
     state.check_free(uncounted(state, negated(deltas), moments))
     state.effects.undone.append((seq, wanted))
     book(state, deltas, moments)
+
+
+def _when(mistake: Effects) -> dict[LevelKey, Moment]:
+    """Return the moments of a correction, which are those of the mistake.
+
+    Where the mistake did not change `on_hand`, neither does the correction.
+    """
+    unmoved = matching(mistake.entries, kind="already_counted")
+    return mistake.moments | {(each["sku"], each["location"]): BEFORE_ALL for each in unmoved}
 
 
 def _is_sale(effects: Effects) -> bool:
@@ -106,7 +117,7 @@ def _wanted(
     return wanted
 
 
-def _is_loose(key: tuple[str, str], among: Quantities) -> bool:
+def _is_loose(key: LevelKey, among: Quantities) -> bool:
     """Return whether a line has no location, and its SKU occurs in `among`."""
     return not key[1] and any(sku == key[0] for sku, _ in among)
 

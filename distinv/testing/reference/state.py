@@ -55,6 +55,13 @@ class Moment(NamedTuple):
         return self.seq < other.seq or self.time_us < other.time_us
 
 
+class PastLevels(NamedTuple):
+    seq: int
+    is_expiry: bool
+    time_us: int
+    rows: dict[LevelKey, Row]
+
+
 @define
 class Effects:
     """The changes caused by one command, or by reservations that expire."""
@@ -100,6 +107,8 @@ class State:
     levels: dict[LevelKey, Row] = Factory(dict)
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
+    open_ids: dict[tuple[str, int], None] = Factory(dict)
+    """The table and id of each open reservation or stocktake, oldest first."""
     last_ids: dict[str, int] = Factory(dict)
     """The last id issued for each table.
 
@@ -127,7 +136,12 @@ class State:
     `copy` does not copy this dictionary. Sharing it is safe, because the model adds a command's
     effects only after the command has succeeded.
     """
+    past: list[PastLevels] = Factory(list)
+    """The levels that each accepted command or expiry changed. It is shared like `history`."""
     archived_to: int = 0
+    archived_to_us: int = 0
+    skipped: range = range(0)
+    """The seqs that a restore has left out."""
     key_seqs: Sequence[int] = ()
     """The seqs of the commands whose idempotency keys have not expired."""
     effects: Effects = Factory(Effects)
@@ -153,6 +167,17 @@ class State:
         self.effects.subjects.append((table, row))
         return row
 
+    def put(self, table: str, row: Row) -> Row:
+        """Store a reservation or stocktake, with the current seq as its version."""
+        getattr(self, table)[row["id"]] = row = row | {"version": self.seq}
+        self.open_ids[table, row["id"]] = None
+        if row["state"] not in OPEN_STATES:
+            del self.open_ids[table, row["id"]]
+        return row
+
+    def open_rows(self, table: str) -> list[Row]:
+        return [getattr(self, table)[number] for name, number in self.open_ids if name == table]
+
     def next_id(self, table: str) -> int:
         self.last_ids[table] = self.last_ids.get(table, 0) + 1
         return self.last_ids[table]
@@ -177,7 +202,7 @@ class State:
 
     def held(self) -> list[Row]:
         """Return the held reservations, in the order in which they expire."""
-        rows = [row for row in self.reservations.values() if row["state"] == "held"]
+        rows = matching(self.open_rows("reservations"), state="held")
         return sorted(rows, key=lambda row: (row["expires_at"], row["id"]))
 
     def threshold(self, sku: str) -> Row:
@@ -224,9 +249,8 @@ class State:
     def touch(self, key: LevelKey, delta: int = 0, kind: str = "") -> Row:
         """Add `delta` to a stock level, and recompute its other figures from the reservations."""
         units = {"held": 0, "committed": 0, "waiting": 0}
-        for row in self.reservations.values():
-            if row["state"] in units:
-                units[row["state"]] += quantities_of(row["lines"]).get(key, 0)
+        for row in self.open_rows("reservations"):
+            units[row["state"]] += quantities_of(row["lines"]).get(key, 0)
         on_hand = self.level(key)["on_hand"] + delta
         self.levels[key] = level_row(key, self.seq, on_hand, *units.values())
         effects = self.effects

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
 from hashlib import sha256
 
 from attrs import evolve
 
-from distinv.model import MAIN, Line
+from distinv.model import EPOCH, MAIN, Line
 from distinv.testing.reference.counting import (
     add_count,
     book,
@@ -29,6 +30,7 @@ from distinv.testing.reference.state import (
     Row,
     State,
     find,
+    level_row,
     matching,
     negated,
 )
@@ -143,10 +145,42 @@ def transfer(state: State, lines: Lines, source: str, destination: str) -> None:
 # --- queries ----------------------------------------------------------------------------------
 
 
-@query(lambda draw, state: {"sku": draw.sku(), "location": draw.location()})
-def level(state: State, sku: str, location: str = MAIN) -> Row:
-    state.check_known([(sku, location)])
-    return state.level((sku, location))
+def _limit(state: State, point: int | datetime) -> tuple[str, int]:
+    """Return the field that a seq or time limits, "seq" or "at", and its highest value."""
+    if isinstance(point, int):
+        if not state.archived_to <= point <= state.seq or point in state.skipped:
+            raise Rejection("invalid_request")
+        return "seq", point
+    time_us = (point - EPOCH) // timedelta(microseconds=1)
+    if time_us < state.archived_to_us:
+        raise Rejection("invalid_request")
+    return "at", time_us
+
+
+def _levels_at(state: State, point: int | datetime | None) -> dict[LevelKey, Row]:
+    if point is None:
+        return state.levels
+    field, most = _limit(state, point)
+    rows: dict[LevelKey, Row] = {}
+    for each in state.past:
+        # An expiry has the seq of the command before it.
+        if (each.seq + each.is_expiry if field == "seq" else each.time_us) <= most:
+            rows |= each.rows
+    return rows
+
+
+def _draw_level(draw: Draw, state: State) -> Row:
+    key = draw.sku(), draw.location()
+    # Whether a name was known at an earlier time is defined only if it has had stock.
+    is_defined = key in state.levels or (key[0] in state.items and key[1] in state.locations)
+    return {"sku": key[0], "location": key[1], "at": draw.point(state) if is_defined else None}
+
+
+@query(_draw_level)
+def level(state: State, sku: str, location: str = MAIN, at: int | datetime | None = None) -> Row:
+    if at is None:
+        state.check_known([(sku, location)])
+    return _levels_at(state, at).get((sku, location)) or level_row((sku, location))
 
 
 @query(lambda draw, state: {"keys": [(draw.sku(), draw.location()) for _ in range(2)]})
@@ -172,28 +206,46 @@ def available(
     return sum(state.for_sale(key, keep) for key in {*keys})
 
 
-@query(
-    lambda draw, state: (
-        draw.prefix() | {"location": draw.one(None, draw.location()), "below": draw.one(None, 3)}
-    )
-)
+def _draw_listing(draw: Draw, state: State) -> Row:
+    location = draw.one(None, draw.location())
+    is_defined = location in (None, *state.locations, *(name for _, name in state.levels))
+    at = draw.point(state) if is_defined else None
+    return draw.prefix() | {"location": location, "below": draw.one(None, 3), "at": at}
+
+
+@query(_draw_listing)
 def list_levels(
-    state: State, prefix: str = "", location: str | None = None, below: int | None = None
+    state: State,
+    prefix: str = "",
+    location: str | None = None,
+    below: int | None = None,
+    at: int | datetime | None = None,
 ) -> list[Row]:
-    if location is not None:
+    if location is not None and at is None:
         find(state.locations, location, "unknown_location")
     return [
         row
-        for (sku, name), row in sorted(state.levels.items())
-        if sku in state.items and sku.startswith(prefix)
-        if name in state.locations and location in (None, name)
+        for (sku, name), row in sorted(_levels_at(state, at).items())
+        if sku.startswith(prefix) and location in (None, name)
+        if row["on_hand"] or row["waiting"] or (sku in state.items and name in state.locations)
         if below is None or row["available"] < below
     ]
 
 
-@query(lambda draw, state: draw.search() | {"location": draw.one(None, draw.location())})
-def ledger(state: State, newest_first: bool = False, **filters: str | None) -> list[Row]:
+def _draw_ledger(draw: Draw, state: State) -> Row:
+    return draw.search() | {"location": draw.one(None, draw.location()), "until": draw.point(state)}
+
+
+@query(_draw_ledger)
+def ledger(
+    state: State,
+    newest_first: bool = False,
+    until: int | datetime | None = None,
+    **filters: str | None,
+) -> list[Row]:
+    field, most = _limit(state, state.seq if until is None else until)
     entries = [entry for effects in state.history.values() for entry in effects.entries]
+    entries = [entry for entry in entries if entry[field] <= most]
     return matching(entries[::-1] if newest_first else entries, **filters)
 
 

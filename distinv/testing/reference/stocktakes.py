@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from distinv.model import MAIN, Line
 from distinv.testing.reference.counting import (
+    BEFORE_ALL,
     add_count,
     count_line,
     count_moment,
@@ -43,7 +44,7 @@ def _draw_count(draw: Draw, state: State) -> Row:
 @command(lambda draw, state: {"location": draw.location()})
 def open_count(state: State, location: str = MAIN) -> Row:
     find(state.locations, location, "unknown_location")
-    if len(matching(state.counts.values(), state="open")) >= state.limits.counts_max:
+    if len(state.open_rows("counts")) >= state.limits.counts_max:
         raise Rejection("rejected")
     row = {
         "id": state.next_id("counts"),
@@ -129,7 +130,7 @@ def apply_count(state: State, count: int, on_shortage: str = "reject") -> None:
     for key in variances:
         add_count(state, key, state.counted_at[count, key[0]])
         # Earlier lines are superseded, so a correction precedes every line that remains.
-        state.effects.moments[key] = Moment(-1)
+        state.effects.moments[key] = BEFORE_ALL
 
     def revise(key: LevelKey, line: Row, counted: Moment) -> Row:
         if key not in variances:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from bisect import bisect
 from collections.abc import Callable, Iterable
-from functools import partial
+from inspect import signature
+from random import Random
 
 from attrs import define
 
@@ -16,14 +17,16 @@ from distinv.api import query_builders
 from distinv.api.values import count_of, receipt_of, rejection_error
 from distinv.config import Limits
 from distinv.entry import Ballot, Entry, EntryKind, NodeId, Position, decode_voters
+from distinv.errors import DistinvError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol import outcomes
 from distinv.testing.reference.model import Result, all_pages, plain
-from distinv.testing.reference.operations import LevelKey
+from distinv.testing.reference.operations import QUERIES, Draw, LevelKey, Row
 from distinv.testing.simulator.model import HistoryPosition, LogModel
 from distinv.wire.frame import PROTOCOL_VERSIONS
 
 VOTERS_MAX = 5
+_LISTINGS = ("list_items", "list_levels", "list_reservations")
 
 
 class SafetyViolation(AssertionError):
@@ -190,15 +193,17 @@ class History:
     def _check_store(self, who: str, store: StateMachine) -> None:
         """Check that a fully caught-up store matches the reference model."""
 
-        def page(name: str, after: object) -> object:
-            prepared = getattr(query_builders, name)(after=after)
-            return prepared.value(store.query(prepared.encode()))
-
-        for name in ("list_items", "list_levels", "list_reservations"):
-            found, expected = all_pages(partial(page, name)), self.model.query(name)
+        state = self.model.state
+        asked: list[tuple[str, Row]] = [(name, {}) for name in _LISTINGS]
+        asked += [("get_count", {"count": number}) for number in state.counts]
+        draw = Draw(Random(who), [*state.items] or ["none"], [*state.locations])
+        asked += [(name, draw.arguments(name, state)) for name in QUERIES]
+        for name, arguments in asked:
+            found, expected = _ask(store, name, arguments), self.model.query(name, **arguments)
             if found != expected:
                 raise SafetyViolation(
-                    f"{who} stores {found}, but the reference model has {expected}"
+                    f"{who} stores {found}, but the reference model has {expected} for {name} "
+                    f"with {arguments}"
                 )
 
     def on_answer(self, call: CommandCall, session: int, number: int, outcome: bytes) -> None:
@@ -311,6 +316,22 @@ class History:
                 f"are {states}"
             )
         self.observed = max(self.observed, (seq, 0), positions[0])
+
+
+def _ask(store: StateMachine, name: str, arguments: Row) -> object:
+    """Run a query to its last page, and return the result or error in the model's form."""
+    builder = getattr(query_builders, name)
+
+    def run(**paging: object) -> object:
+        value = builder(**arguments, **paging)
+        while isinstance(value, query_builders.PreparedQuery):
+            value = value.value(store.query(value.encode()))
+        return value
+
+    try:
+        return all_pages(run) if "after" in signature(builder).parameters else plain(run())
+    except DistinvError as error:
+        return {"code": error.code}
 
 
 def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> None:

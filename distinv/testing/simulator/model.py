@@ -110,6 +110,7 @@ class LogModel(ReferenceModel):
     def on_restore(self, skip: Skip) -> None:
         """Update the model after `distinv restore` has created a new cluster from this state."""
         self.state.protocol = max(self.state.protocol, SKIPS_SINCE)
+        self.state.skipped = range(self.state.seq + 1, skip.seq + 1)
         self.skip(seq=skip.seq, reservations=skip.reservation, counts=skip.count)
 
     def _close(self, session: _Session) -> None:

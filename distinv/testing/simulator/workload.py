@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
+from distinv.testing.reference.state import matching
 from distinv.testing.simulator.checkers import History
 
 SKUS = ("apple", "Äpfel", "bolt")
@@ -52,19 +53,24 @@ class Workload:
         If `any_command` is true, the workload uses every command in the reference model. A seed
         then produces a different run whenever a command is added to the model.
         """
-        self._work = (*_WORK, *(Workload._any,) * 5) if any_command else _WORK
+        self._work = (*_WORK, *_LATER_WORK) if any_command else _WORK
         if archiving:
             self._work += (Workload._archive,) * 3
+        self._any_command = any_command
         self._random = random
         self._history = history
         # The spare SKU and location can be created and deleted without disrupting other commands.
         self._draw = Draw(random, (*SKUS * 3, "spare"), (*LOCATIONS * 3, "van"), _TTLS_S)
+        self._orders = Draw(random, SKUS[:2], LOCATIONS, _TTLS_S[2:])
+        self._counts = Draw(random, SKUS[2:], LOCATIONS[:1])
 
     def next(self) -> WorkloadCommand:
         return WorkloadCommand(self._random.choice(self._work)(self))
 
     def keyed(self, key: str) -> WorkloadCommand:
         """Return a random command with this idempotency key."""
+        if self._any_command and self._random.random() < 0.5:
+            return WorkloadCommand(self._draw.one(self._order, self._count)(), key)
         if self._random.random() < 0.5:
             return WorkloadCommand(_one("receive", lines=self._lines()), key)
         return WorkloadCommand(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)
@@ -73,8 +79,37 @@ class Workload:
         """Return a command of any type that the reference model knows, including newly added
         types.
         """
-        name = self._draw.one(*COMMANDS)
-        return [(name, self._draw.arguments(name, self._history.model.state))]
+        return self._drawn(self._draw, *COMMANDS)
+
+    def _any_several(self) -> list[Operation]:
+        """Return several operations, which are often rolled back because the last one fails."""
+        parts = [self._draw.one(self._order, self._count, self._any)() for _ in range(2)]
+        return [*parts[0], *parts[1], *self._draw.one([], [], self._ship_unknown())]
+
+    def _order(self) -> list[Operation]:
+        """Return a step in the life of an order, from the cart to the return."""
+        names = ["reserve", "backorder", "purchase", "reverse", "receive"]
+        if self._history.model.state.open_rows("reservations"):
+            names += ["amend", "fulfill"] * 2 + ["commit", "release", "reverse"]
+        return self._drawn(self._orders, *names)
+
+    def _count(self) -> list[Operation]:
+        """Return a count or a movement of one level, for overlapping counts and late movements."""
+        draw, state = self._counts, self._history.model.state
+        counts = matching(state.open_rows("counts"), location=LOCATIONS[0])
+        if draw.one(True, False, False):
+            name = draw.one("receive", "adjust", "set_on_hand", "set_on_hand", "reverse")
+            return [(name, draw.arguments(name, state) | {"occurred_at": draw.time(state)})]
+        if len(counts) < 2:
+            return _one("open_count")
+        count = draw.one(*counts)
+        names = ["record_count", *["apply_count"] * 3, "remove_from_count"]
+        name = draw.one(*names) if count["lines"] else "record_count"
+        return [(name, draw.arguments(name, state) | {"count": count["id"]})]
+
+    def _drawn(self, draw: Draw, *names: str) -> list[Operation]:
+        name = draw.one(*names)
+        return [(name, draw.arguments(name, self._history.model.state))]
 
     def _archive(self) -> list[Operation]:
         return [("archive", ARCHIVE.draw(self._draw, self._history.model.state))]
@@ -173,3 +208,11 @@ _WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
     Workload._ship_unknown,
 )
 """Command generators, repeated in proportion to their frequency."""
+
+_LATER_WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
+    *(Workload._any,) * 8,
+    *(Workload._order,) * 20,
+    *(Workload._count,) * 16,
+    *(Workload._any_several,) * 4,
+)
+"""The additional generators of a workload that uses every command."""
