@@ -483,13 +483,9 @@ def _transfer(options: argparse.Namespace) -> int:
 
 
 def _reverse(options: argparse.Namespace) -> int:
-    from distinv.api.backend import backend_of
-    from distinv.files.undo import check_not_undone
-
     lines = lines_of(options) or None
 
     async def reverse(client: InventoryClient) -> Receipt:
-        await check_not_undone(backend_of(client), options.seq)
         return await client.reverse(
             options.seq,
             lines,

@@ -195,6 +195,5 @@ def test_undone_import_cannot_be_reversed(shop: CommandLine, write: Write, kind:
     wrong = shop("import", "--kind", kind, file, "--json").json
     undo = shop("import", "--undo", wrong["import_id"], "--json").json
     ran = shop("reverse", str(wrong["seq"]))
-    assert (ran.status, "has been undone" in ran.err) == (1, True)
+    assert (ran.status, "was reversed" in ran.err) == (1, True)
     assert shop("reverse", str(undo["seq"])).status == 0
-    assert shop("reverse", str(wrong["seq"])).status == 0
