@@ -179,7 +179,7 @@ async def _validate(
         await _scan_items(backend, names.note_similar)
     for number in () if dry_run or not job.has_keys else (0, 1):
         job.is_rerun = job.is_rerun or await _was_used(backend, job.key_of(number))
-    counted = () if stocktake is None else [line.sku for line in stocktake.lines]
+    counted = {at.sku for at in stocktake.lines if not at.superseded} if stocktake else ()
     await backend.run_blocking(partial(job.validate, counted, checks_stock=strict))
     parts = job.parts()
     while job.has_preview and (part := await backend.run_blocking(partial(next, parts, None))):
@@ -268,7 +268,7 @@ async def _complete_batch(
             # A rejection without a seq applies to the whole command, which may be too large.
             whole = type(rejection) is InvalidRequest and rejection.seq is None
             too_large = whole or isinstance(rejection, TooManyLines)
-            if too_large and job.kind.name == "items" and rest.rows[1:]:
+            if too_large and (job.kind.name == "items" or not job.has_keys) and rest.rows[1:]:
                 for half in rest.halves():
                     if skip or not job.tally.rejected:
                         begun = await backend.begin(job.command(half), None)

@@ -16,8 +16,16 @@ from msgspec.structs import replace
 
 from distinv.files.preview import Key
 from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import SIGNALS, Effect, KeyUse, Kind, Reversed
-from distinv.inventory.protocol.outcomes import CountRow, ItemRow
+from distinv.inventory.protocol.history import (
+    SIGNALS,
+    Counted,
+    Effect,
+    KeyUse,
+    Kind,
+    PartlyReversed,
+    Reversed,
+)
+from distinv.inventory.protocol.outcomes import CountRow, CountState, ItemRow
 from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS
 
@@ -27,10 +35,10 @@ _UNDO_KEY = "undo-import/"
 _IMPORTED = frozenset(
     [Kind.PUT_ITEM, Kind.RECEIVE, Kind.ADJUST, Kind.SET_ON_HAND, Kind.SHIP, Kind.RECORD_COUNT]
 )
-_BOOKKEEPING = frozenset([Kind.KEY, *SIGNALS])
+_BOOKKEEPING = frozenset([Kind.KEY, *SIGNALS, Kind.REVISE_COUNT])
 _RECENT_IDS = 5
 _RESETS_MAX = 16
-"""Number of resets to remember per level. A level with that many is never undone."""
+"""Number of resets to remember per level. Older ones count as never withdrawn."""
 
 
 def undo_reference(import_id: str) -> str:
@@ -58,12 +66,6 @@ def _work_of(row: HistoryRow) -> tuple[list[Effect], str]:
     return [each for each in effects if each.kind not in _BOOKKEEPING], key
 
 
-def import_id_of(row: HistoryRow) -> str | None:
-    """Return the id of the import that a command seems to belong to."""
-    batch = _batch_of(*_work_of(row))
-    return None if batch is None else batch.import_id
-
-
 def _batch_of(effects: Sequence[Effect], key: str) -> _Batch | None:
     """Return the batch of an import that has these effects, or None for any other command."""
     if not all(each.about.note and each.kind in _IMPORTED for each in effects):
@@ -77,50 +79,90 @@ def _batch_of(effects: Sequence[Effect], key: str) -> _Batch | None:
     return None
 
 
+class Movement(NamedTuple):
+    """A command that an undo must reverse.
+
+    This is a batch of the import, or a command that restored a batch by reversing its reversal.
+    """
+
+    seq: int
+    booked_seq: int
+    """A count or `set_on_hand` after this seq has replaced what the command moved."""
+    moved: Counter[Key]
+    done: dict[Key, int]
+    """Number of units of each level that have been reversed."""
+
+    def owed(self) -> dict[Key, int]:
+        """Return the changes that would complete the reversal, leaving out zeros."""
+        return {
+            key: -left if moved > 0 else left
+            for key, moved in self.moved.items()
+            if (left := abs(moved) - self.done.get(key, 0)) > 0
+        }
+
+    @property
+    def is_batch(self) -> bool:
+        return self.seq == self.booked_seq
+
+
+class _Reset(NamedTuple):
+    """A command that set a level, or applied a count to it."""
+
+    seq: int
+    read_seq: int
+    """Seq of the command that entered the quantity. For a stocktake, that is an earlier one."""
+    name: str
+    is_count: bool
+    """Whether the servers keep it as the level's last count, which only a reversal withdraws."""
+
+
 class Run:
     """One application of an import, including any reruns that resumed it."""
 
     def __init__(self) -> None:
         self.batches: set[str] = set()
-        self.seqs: set[int] = set()
-        """The import's commands, and their reversals."""
         self.time_us = 0
         """Time of the last batch."""
         self.is_certain = False
         """Whether this is an import, and not just commands with similar keys."""
         self.stocktake: int | None = None
-        self.moved: Counter[Key] = Counter()
-        """Net change of each level by `seqs`."""
+        self.movements: dict[int, Movement] = {}
+        """The movements by seq."""
+        self.reversals: set[int] = set()
+        """Seqs of the commands that have reversed a movement, including those of the undo."""
+        self.resets: dict[Key, list[_Reset]] = {}
+        """The later resets of each level that the import named, except for reversed ones."""
+        self.withdrawn: set[str] = set()
+        """Names of the undone imports and discarded stocktakes."""
+        self.recorded: dict[int, dict[str, int]] = {}
+        """Seq of each line that was recorded for such a level, by open stocktake and SKU."""
         self.units: dict[str, tuple[str, int] | None] = {}
         """Unit and scale of each moved item at the time, or None if the history lacks them."""
+        self.other_units: set[str] = set()
+        """The moved items that have, or may have, had another unit or scale since."""
         self.items: dict[str, tuple[ItemRow | None, ItemRow]] = {}
         """Each imported item before and after the import."""
         self.is_undone = False
         """Whether an undo has begun."""
-        self.undo_seqs: set[int] = set()
-        """The undo's commands, and their reversals."""
         self.taken_back: Counter[Key] = Counter()
-        """Net change of each level by `undo_seqs`."""
+        """Net change of each level by the undo's commands."""
         self.reverted: set[str] = set()
-        self.resets: dict[Key, list[str]] = {}
-        """Names of the later commands that set or counted each level."""
-        self.withdrawn: set[str] = set()
-        """Names of the resets that were undone, reversed or discarded."""
 
-    def owed(self, key: Key) -> int:
-        """Return the change that would complete the undo of a level."""
-        # If a batch was reversed after it had been undone, this corrects the excess.
-        return -self.moved[key] - self.taken_back[key]
-
-    def reset_of(self, key: Key) -> str | None:
+    def reset_of(self, movement: Movement, key: Key) -> str | None:
         """Name a later command that has replaced the level's quantity, and with it the mistake."""
-        names = self.resets.get(key, [])
-        valid = [name for name in names if name not in self.withdrawn] or names[_RESETS_MAX - 1 :]
-        return valid[-1] if valid else None
+        names = [
+            each.name
+            for each in self.resets[key]
+            if each.read_seq > movement.booked_seq
+            and (each.is_count or each.name not in self.withdrawn)
+        ]
+        return names[-1] if names else None
 
 
 class ImportHistory:
-    """Follows one import id through the history. Memory use depends on the catalog."""
+    """Follows one import id through the history. Memory use depends on the catalog and on the size
+    of the import.
+    """
 
     def __init__(self, import_id: str) -> None:
         self.import_id = import_id
@@ -149,40 +191,50 @@ class ImportHistory:
 
     def _read_command(self, row: HistoryRow) -> None:
         work, key = _work_of(row)
-        if key.startswith(_UNDO_KEY) and work:
-            self._read_undo(row.seq, work)
-        elif (batch := _batch_of(work, key)) is not None and batch.import_id == self.import_id:
+        batch = _batch_of(work, key)
+        if batch is not None and batch.import_id == self.import_id:
             self._read_batch(row, batch, work)
         else:
             if batch is not None and batch.is_marked:
                 self.recent_ids = dict.fromkeys([batch.import_id, *self.recent_ids][:_RECENT_IDS])
-            if self.run.moved:
-                self._read_later(row.seq, batch, work)
+            if key.startswith(_UNDO_KEY) and work:
+                self._read_undo(row.seq, work)
+            for each in work if self.run.movements else ():
+                self._read_later(row.seq, batch, each)
         for each in work:
             if each.item is not None and each.kind == Kind.DELETE_ITEM:
                 self.items.pop(each.item.sku, None)
             elif each.item is not None:
-                self.items[each.item.sku] = each.item
+                sku = each.item.sku
+                self.items[sku] = each.item
+                if sku in self.run.units and self.run.units[sku] != self.unit_of(sku):
+                    self.run.other_units.add(sku)
 
     def _read_batch(self, row: HistoryRow, batch: _Batch, effects: Sequence[Effect]) -> None:
         run = self.run
         is_repeated = bool(batch.number) and batch.number in run.batches
-        if run.seqs and (is_repeated or row.time_us - run.time_us >= LIMITS.keys_kept_us):
+        if run.batches and (is_repeated or row.time_us - run.time_us >= LIMITS.keys_kept_us):
             run = self.run = Run()
             self.earlier_runs += 1
         run.batches.add(batch.number)
-        run.seqs.add(row.seq)
         run.time_us = row.time_us
         run.is_certain |= batch.is_marked or batch.number in ("0", "1")
         for each in effects:
-            for line in each.lines:
-                run.moved[line.sku, line.location] += line.delta
-                run.units.setdefault(line.sku, self.unit_of(line.sku))
+            self._add_movement(row.seq, row.seq, each)
             if (item := each.item) is not None:
                 before = run.items.get(item.sku, (self.items.get(item.sku),))[0]
                 run.items[item.sku] = before, item
             if isinstance(each.subject, CountRow):
                 run.stocktake = each.subject.id
+
+    def _add_movement(self, seq: int, booked_seq: int, effect: Effect) -> None:
+        run = self.run
+        for line in effect.lines:
+            if seq not in run.movements:
+                run.movements[seq] = Movement(seq, booked_seq, Counter(), {})
+            run.movements[seq].moved[line.sku, line.location] += line.delta
+            run.resets.setdefault((line.sku, line.location), [])
+            run.units.setdefault(line.sku, self.unit_of(line.sku))
 
     def _read_undo(self, seq: int, effects: Sequence[Effect]) -> None:
         run, reference = self.run, effects[0].about.reference
@@ -190,36 +242,63 @@ class ImportHistory:
             run.withdrawn.add(reference.removeprefix("undo "))
             return
         self.last_undo, run.is_undone = seq, True
-        run.undo_seqs.add(seq)
         for each in effects:
             for line in each.lines:
                 run.taken_back[line.sku, line.location] += line.delta
             if (item := each.item) is not None and not is_same(item, self.items.get(item.sku)):
                 run.reverted.add(item.sku)
 
-    def _read_later(self, seq: int, batch: _Batch | None, effects: Sequence[Effect]) -> None:
-        run = self.run
-        for each in effects:
-            subject = each.subject
-            if each.kind == Kind.SET_ON_HAND:
-                name = f"seq {seq}" if batch is None else f"import {batch.import_id}"
-                self._reset(name, [(line.sku, line.location) for line in each.lines])
-            elif isinstance(subject, CountRow):
-                name = f"stocktake {subject.id}"
-                self._reset(name, [(line.sku, subject.location) for line in subject.lines])
-                if each.kind == Kind.DISCARD_COUNT:
-                    run.withdrawn.add(name)
-            elif isinstance(subject, Reversed):
-                run.withdrawn.add(f"seq {subject.seq}")
-                for seqs, net in ((run.seqs, run.moved), (run.undo_seqs, run.taken_back)):
-                    if subject.seq in seqs:
-                        seqs.add(seq)
-                        net.update({(at.sku, at.location): at.delta for at in each.lines})
+    def _read_later(self, seq: int, batch: _Batch | None, effect: Effect) -> None:
+        subject = effect.subject
+        if effect.kind == Kind.SET_ON_HAND:
+            name = f"seq {seq}" if batch is None else f"import {batch.import_id}"
+            for line in effect.lines:
+                reset = _Reset(seq, seq, name, isinstance(subject, Counted))
+                self._reset((line.sku, line.location), reset)
+        elif isinstance(subject, CountRow):
+            self._read_stocktake(seq, effect, subject)
+        elif isinstance(subject, Reversed | PartlyReversed):
+            self._read_reversal(seq, effect, subject)
 
-    def _reset(self, name: str, keys: Iterable[Key]) -> None:
-        for key in keys:
-            if key in self.run.moved and len(self.run.resets.setdefault(key, [])) < _RESETS_MAX:
-                self.run.resets[key].append(name)
+    def _read_stocktake(self, seq: int, effect: Effect, count: CountRow) -> None:
+        """Note the resets that a stocktake makes.
+
+        An open stocktake is no obstacle, because a reversal corrects what its lines expect.
+        """
+        run, name = self.run, f"stocktake {count.id}"
+        recorded = run.recorded.setdefault(count.id, {})
+        for line in count.lines if effect.kind == Kind.RECORD_COUNT else ():
+            if not line.seq:  # A reversal does not correct lines from before protocol 3.
+                self._reset((line.sku, count.location), _Reset(seq, seq, name, False))
+            elif (line.sku, count.location) in run.resets:
+                recorded[line.sku] = line.seq
+        for at in effect.lines:  # Only `APPLY_COUNT` has lines.
+            if at.sku in recorded:
+                self._reset((at.sku, at.location), _Reset(seq, recorded[at.sku], name, True))
+        if count.state == CountState.DISCARDED:
+            run.withdrawn.add(name)
+        if count.state != CountState.OPEN:
+            del run.recorded[count.id]
+
+    def _read_reversal(self, seq: int, effect: Effect, subject: Reversed | PartlyReversed) -> None:
+        run = self.run
+        for line in effect.lines:
+            if resets := run.resets.get((line.sku, line.location)):
+                resets[:] = [each for each in resets if each.seq != subject.seq]
+        if subject.seq in run.reversals:
+            self._add_movement(seq, subject.seq, effect)
+        elif (movement := run.movements.get(subject.seq)) is not None:
+            run.reversals.add(seq)
+            if isinstance(subject, Reversed):
+                movement.done.update({key: abs(each) for key, each in movement.moved.items()})
+            else:
+                movement.done.update({(sku, at): each for sku, at, each in subject.lines})
+
+    def _reset(self, key: Key, reset: _Reset) -> None:
+        if (resets := self.run.resets.get(key)) is not None:
+            resets.append(reset)
+            if len(resets) > _RESETS_MAX:  # No reversal or undo can match the forgotten reset.
+                resets[:2] = [resets[1]._replace(seq=0, is_count=True)]
 
     def unit_of(self, sku: str) -> tuple[str, int] | None:
         item = self.items.get(sku)
@@ -227,5 +306,7 @@ class ImportHistory:
 
 
 def is_same(item: ItemRow, other: ItemRow | None) -> bool:
-    """Return whether two rows differ at most in their version."""
-    return other is not None and item == replace(other, version=item.version)
+    """Return whether two rows agree in all the fields that an import can change."""
+    return other is not None and item == replace(
+        other, version=item.version, barcodes=item.barcodes
+    )

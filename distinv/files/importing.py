@@ -69,7 +69,8 @@ class Batch:
     part: str = ""
     """Suffix added to the idempotency key when an oversized batch is split into parts.
 
-    Only item imports split batches. A rerun may apply a part twice, which is harmless for items.
+    A rerun may apply a part twice, so batches are split only if that is harmless: for items, and
+    for a `set` import without an id.
     """
 
     def halves(self) -> tuple[Batch, Batch]:

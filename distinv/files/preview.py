@@ -56,6 +56,8 @@ class Preview:
     def load(self, levels: Iterable[LevelRow]) -> None:
         for each in levels:
             free = each.on_hand - each.reserved - each.committed
+            if self._kind == "orders":  # Backorders hinder only sales.
+                free = max(0, free - each.waiting)
             self._levels[each.sku, each.location] = each.on_hand, free
 
     # --- rows -----------------------------------------------------------------------------------

@@ -1,15 +1,16 @@
 """Implementation of `undo_import` on top of a `Backend`.
 
-An undo sends ordinary adjustments and item updates, so the servers keep every level at or above its
-reserved and committed units. Each command is planned from the history (`import_history`), which
-includes the undo's own earlier commands.
+An undo reverses the import's commands as far as the stock allows, so the servers never let a later
+reversal take the same units again. Each command is planned from the history (`import_history`),
+which includes the undo's own earlier commands.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import islice, product
 
 from distinv._util.progress import report
 from distinv.api import calls, query_builders
@@ -22,7 +23,7 @@ from distinv.errors import (
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
-    PermissionDenied,
+    QuantityExceeded,
     Rejected,
     StaleVersion,
     TooManyKeys,
@@ -31,7 +32,7 @@ from distinv.errors import (
 from distinv.files.import_export import ATTEMPTS_MAX, PAGE_ROWS
 from distinv.files.import_history import (
     ImportHistory,
-    import_id_of,
+    Movement,
     is_same,
     undo_reference,
     undone_key,
@@ -44,11 +45,9 @@ from distinv.inventory.protocol.commands import (
     Metadata,
     Operation,
     PutItem,
-    SetOnHand,
+    ReverseLines,
 )
-from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
-from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import MAIN, Line, Remainder, UndoReport
 
@@ -70,22 +69,6 @@ async def undo_import(backend: Backend, import_id: str, *, dry_run: bool) -> Und
     return await _Undo(backend, import_id, dry_run).run()
 
 
-async def check_not_undone(backend: Backend, seq: int) -> None:
-    """Raise AlreadyExists if reversing a command would repeat what an undo has done."""
-    if backend.is_partitioned:
-        return
-    # The reversal itself reports an invalid seq, and does not need the right to read.
-    with suppress(InvalidRequest, PermissionDenied):
-        for row in (await backend.query(query_builders.command_at(seq))).rows:
-            if row.seq == seq and (import_id := import_id_of(row)):
-                undos = query_builders.ledger(reference=undo_reference(import_id), limit=1)
-                if await backend.query(undos) and await _Undo(backend, import_id, True).covers(row):
-                    raise AlreadyExists(
-                        f"seq {seq} is part of import {import_id!r}, which has been undone; to "
-                        "take back what remains of it, repeat the undo"
-                    )
-
-
 class _Undo:
     def __init__(self, backend: Backend, import_id: str, dry_run: bool) -> None:
         self._backend = backend
@@ -93,11 +76,14 @@ class _Undo:
         self._history = ImportHistory(import_id)
         self._position = 0, 0
         self._has_archive = False
-        self._about = Metadata(reference=undo_reference(import_id))
+        self._about = Metadata("correction", undo_reference(import_id))
+        """The reason keeps the reversal of an imported order from counting as a return."""
         self._caution = 1
         """The undo takes at most the available units divided by this number."""
-        self._changes: dict[Key, int] = {}
-        """The latest plan for each level. A dry run reports it."""
+        self._planned: Counter[Key] = Counter()
+        """In a dry run, the changes that would have been made so far."""
+        self._obstacles: dict[Key, str | int] = {}
+        """Why a level could not be undone in full: a reason, or the number of reserved units."""
         self._reverted: set[str] = set()
         self._rejected: dict[str, str] = {}
         """The error for each item that the inventory would not revert."""
@@ -111,30 +97,37 @@ class _Undo:
         taken_back, reverted = run.taken_back.copy(), set(run.reverted)
         if run.is_undone:
             self._notes.append("this import was undone before, entirely or in part")
-        keys, skus = sorted(run.moved), [] if run.moved else sorted(run.items)
-        if not keys:
+        groups = list(_groups(run.movements.values()))
+        skus = [] if groups else sorted(run.items)
+        if not groups:
             await self._apply(self._plan_item_mark, undone_key(self._history.import_id))
-        for at in range(0, len(keys), BATCH_ROWS):
-            report("undoing the import", at, len(keys))
-            await self._apply(partial(self._plan_levels, keys[at : at + BATCH_ROWS]))
+        # Increases come first, because a decrease in another group may need their units.
+        for at, (sign, group) in enumerate(product((+1, -1), groups)):
+            report("undoing the import", at, 2 * len(groups))
+            await self._apply(partial(self._plan_reversals, group, sign))
         for at in range(0, len(skus), _BATCH_ITEMS):
             report("undoing the import", at, len(skus))
             await self._apply(partial(self._plan_items, skus[at : at + _BATCH_ITEMS]))
-        if keys:
+        if groups:
             await self._apply(self._plan_stock_mark)
+        self._note_remaining_levels()
+        changes = self._planned
         if not self._dry_run:
-            self._changes = {key: run.taken_back[key] - taken_back[key] for key in keys}
+            changes = run.taken_back.copy()
+            changes.subtract(taken_back)
             self._reverted = run.reverted - reverted
         return self._report(
-            [sku for sku in skus if run.items[sku][0] is None and not self._has_archive]
+            changes, [sku for sku in skus if run.items[sku][0] is None and not self._has_archive]
         )
 
-    async def covers(self, row: HistoryRow) -> bool:
-        """Return whether the undo has changed a level that this batch of the import changed."""
-        await self._catch_up()
-        run = self._history.run
-        lines = [line for each in effects_of(row) for line in each.lines]
-        return row.seq in run.seqs and any(run.taken_back[at.sku, at.location] for at in lines)
+    def _note_remaining_levels(self) -> None:
+        left: Counter[Key] = Counter()
+        for movement in self._history.run.movements.values():
+            left.update(movement.owed())
+        left.subtract(self._planned)
+        for key, obstacle in self._obstacles.items():
+            if left[key]:
+                self._remaining[key] = Remainder(*key, left[key], _reason(obstacle, left[key]))
 
     def _check_found(self) -> None:
         history = self._history
@@ -151,13 +144,13 @@ class _Undo:
                 "discard the stocktake or, if it was applied, reverse the command that applied it"
             )
 
-    def _report(self, new_items: Sequence[str]) -> UndoReport:
+    def _report(self, changes: Mapping[Key, int], new_items: Sequence[str]) -> UndoReport:
         history = self._history
         if history.earlier_runs:
             self._notes.append("the id was also imported earlier; only its latest import is undone")
         return UndoReport(
             history.import_id,
-            tuple([Line(sku, by, at) for (sku, at), by in sorted(self._changes.items()) if by]),
+            tuple([Line(sku, by, at) for (sku, at), by in sorted(changes.items()) if by]),
             tuple(sorted(self._reverted)),
             tuple([self._remaining[key] for key in sorted(self._remaining)]),
             tuple([sku for sku in new_items if sku in history.items]),
@@ -210,7 +203,15 @@ class _Undo:
             # Asking for every unit again could keep failing until the tills had sold them all.
             self._caution *= 2
             return None
-        except (IdempotencyKeyReused, NotFound, OutcomeUnknown, StaleVersion, Unavailable) as error:
+        except (
+            AlreadyExists,
+            IdempotencyKeyReused,
+            NotFound,
+            OutcomeUnknown,
+            QuantityExceeded,
+            StaleVersion,
+            Unavailable,
+        ) as error:
             return error
         except Rejected as error:
             item = operations[error.operation]
@@ -227,49 +228,59 @@ class _Undo:
 
     # --- planning -------------------------------------------------------------------------------
 
-    async def _plan_levels(self, keys: Sequence[Key]) -> Sequence[Operation]:
-        lines: list[LineRow] = []
-        large: list[Operation] = []
-        for level in await self._open_levels(keys):
-            sku, location = key = level.sku, level.location
-            owed = self._history.run.owed(key)
-            held = level.reserved + level.committed
-            least = -(level.on_hand - held) // self._caution  # This rounds away from zero.
-            change = self._changes[key] = min(max(owed, least), LIMITS.level_max - level.on_hand)
-            if change != owed:
-                reason = "the level would overflow" if owed > 0 else "sold or moved since"
-                if owed < 0 and held:
-                    reason = "reserved" if held >= change - owed else f"{reason}; {held} reserved"
-                self._remaining[key] = Remainder(sku, location, owed - change, reason)
-            if abs(change) > LIMITS.quantity_max:
-                target = level.on_hand + change
-                large.append(SetOnHand(sku, target, location, level.version, about=self._about))
-            elif change:
-                lines.append(LineRow(sku, change, location))
-        return [Adjust(tuple(lines), lines[0].location or MAIN, self._about)] if lines else large
+    async def _plan_reversals(self, group: Sequence[Movement], sign: int) -> Sequence[Operation]:
+        """Plan either the increases (`sign` is 1) or the decreases (-1) that reverse a group."""
+        run, owed = self._history.run, [movement.owed() for movement in group]
+        keys = {key: None for each in owed for key, change in each.items() if change * sign > 0}
+        levels = {(at.sku, at.location): at for at in await self._open_levels(keys)}
+        room = {key: self._room(level, sign) for key, level in levels.items()}
+        operations, lines_left = [], LIMITS.lines_per_command
+        for movement, changes in zip(group, owed, strict=True):
+            part: dict[Key, int] = {}
+            for key in [key for key in changes if key in room and changes[key] * sign > 0]:
+                if reset := run.reset_of(movement, key):
+                    self._obstacles[key] = f"the quantity has been replaced by {reset}"
+                    continue
+                if abs(changes[key]) > room[key]:
+                    held = levels[key].reserved + levels[key].committed
+                    self._obstacles[key] = "the level would overflow" if sign > 0 else held
+                if quantity := min(abs(changes[key]), room[key]):
+                    part[key] = sign * quantity
+                    room[key] -= quantity
+            if self._dry_run:
+                self._planned.update(part)
+            if part and lines_left:
+                is_rest = movement.is_batch and part == changes
+                lines = () if is_rest else tuple(islice(_lines(part), lines_left))
+                operations.append(ReverseLines(movement.seq, lines, about=self._about))
+                lines_left -= len(lines) or 1
+        return operations
 
-    async def _open_levels(self, keys: Sequence[Key]) -> Sequence[LevelRow]:
-        """Read the levels that are still to be undone, and record those that cannot be."""
-        history, run = self._history, self._history.run
-        for key in keys:
-            self._remaining.pop(key, None)
-        if not (keys := [key for key in keys if run.owed(key)]):
+    def _room(self, level: LevelRow, sign: int) -> int:
+        """Return the number of units by which the next command may raise or lower a level."""
+        on_hand = level.on_hand + self._planned[level.sku, level.location]
+        if sign > 0:
+            return LIMITS.level_max - on_hand
+        return -((level.reserved + level.committed - on_hand) // self._caution)  # This rounds up.
+
+    async def _open_levels(self, keys: Collection[Key]) -> Sequence[LevelRow]:
+        """Read the levels that can be undone, and record the obstacles of the others."""
+        if not keys:
             return ()
+        run, usable = self._history.run, []
         skus, locations = [list(dict.fromkeys(names)) for names in zip(*keys, strict=True)]
         unknown = await self._backend.query(query_builders.unknown(skus, locations))
         for key in keys:
             sku, location = key
             if sku in unknown.skus or location in unknown.locations:
-                reason = f"the {'item' if sku in unknown.skus else 'location'} has been deleted"
-            elif run.units[sku] != history.unit_of(sku):
-                reason = f"the item's unit {'has' if run.units[sku] else 'may have'} changed"
-            elif reset := run.reset_of(key):
-                reason = f"the quantity has been replaced by {reset}"
+                deleted = "item" if sku in unknown.skus else "location"
+                self._obstacles[key] = f"the {deleted} has been deleted"
+            elif sku in run.other_units:
+                verb = "has" if run.units[sku] else "may have"
+                self._obstacles[key] = f"the item's unit {verb} changed"
             else:
-                continue
-            self._remaining[key] = Remainder(sku, location, run.owed(key), reason)
-        keys = [key for key in keys if key not in self._remaining]
-        return await self._backend.query(query_builders.level_rows(keys)) if keys else ()
+                usable.append(key)
+        return await self._backend.query(query_builders.level_rows(usable)) if usable else ()
 
     async def _plan_items(self, skus: Sequence[str]) -> Sequence[Operation]:
         run, operations = self._history.run, []
@@ -304,7 +315,7 @@ class _Undo:
         run = self._history.run
         if run.is_undone:
             return ()
-        sku, location = next(iter(run.moved))
+        sku, location = next(iter(run.resets))
         if (await self._backend.query(query_builders.unknown((), [location]))).locations:
             location = MAIN
         return [
@@ -320,3 +331,32 @@ class _Undo:
                 return items
         self._notes.append("to import the file again, use a different import id")
         return ()
+
+
+def _groups(movements: Iterable[Movement]) -> Iterator[list[Movement]]:
+    """Yield the movements in groups that are small enough to be reversed by one command."""
+    group: list[Movement] = []
+    size = 0
+    for movement in movements:
+        if group and size + len(movement.moved) > BATCH_ROWS:
+            yield group
+            group, size = [], 0
+        group.append(movement)
+        size += len(movement.moved)
+    if group:
+        yield group
+
+
+def _lines(changes: Mapping[Key, int]) -> Iterator[LineRow]:
+    """Yield the lines of a partial reversal. A `set` import can exceed the limit of one line."""
+    for (sku, location), change in changes.items():
+        for left in range(abs(change), 0, -LIMITS.quantity_max):
+            yield LineRow(sku, min(left, LIMITS.quantity_max), location)
+
+
+def _reason(obstacle: str | int, change: int) -> str:
+    if isinstance(obstacle, str):
+        return obstacle
+    if obstacle >= -change:
+        return "reserved"
+    return f"sold or moved since; {obstacle} reserved" if obstacle else "sold or moved since"

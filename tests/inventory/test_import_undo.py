@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, TypeAlias
 
 import pytest
 from inventory_kit import DAY_US, Clock, intercept
 
-from distinv import InvalidRequest, InventoryStore, Line, NotFound, OutcomeUnknown, calls
+from distinv import (
+    AlreadyExists,
+    InvalidRequest,
+    InventoryStore,
+    Line,
+    NotFound,
+    OutcomeUnknown,
+    calls,
+)
 from distinv.api.backend import backend_of
 from distinv.files import importing, undo
 from distinv.inventory.protocol.commands import Archive
@@ -200,12 +209,68 @@ def test_reversed_batch_is_not_taken_back_again(shop: InventoryStore, load: Load
     assert stock(shop) == [10, 10, 10]
 
 
-def test_repeated_undo_corrects_a_later_reversal(shop: InventoryStore, load: Load) -> None:
-    wrong = load("receive", DELIVERY)
+@pytest.mark.parametrize(
+    ("kind", "rows"),
+    [
+        ("receive", "sku,quantity A,5"),
+        ("set", "sku,on_hand A,15 B,5"),
+        ("orders", "reference,sku,quantity 1,A,2"),
+    ],
+)
+def test_undone_batch_cannot_be_reversed(
+    shop: InventoryStore, load: Load, kind: str, rows: str
+) -> None:
+    wrong = load(kind, rows)
     batch = shop.seq
     shop.undo_import(wrong)
+    with pytest.raises(AlreadyExists):
+        shop.reverse(batch)
+    assert stock(shop) == [10, 10, 10]
+    assert {each.reason for each in shop.ledger(reference=f"undo import {wrong}")} == {"correction"}
+
+
+def test_reversal_takes_only_what_the_undo_left(shop: InventoryStore, load: Load) -> None:
+    wrong = load("receive", "sku,quantity A,5")
+    batch, cart = shop.seq, shop.reserve({"A": 12})
+    shop.undo_import(wrong)
+    shop.release(cart)
     shop.reverse(batch)
-    assert shop.undo_import(wrong).changes == (Line("C", 5, "main"),)
+    assert shop.undo_import(wrong).changes == ()
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_returned_units_are_not_taken_back_again(shop: InventoryStore, load: Load) -> None:
+    shop.put_location("quarantine", sellable=False)
+    wrong = load("orders", "reference,sku,quantity 1,A,5 1,B,1")
+    sale = shop.seq
+    shop.reverse(sale, {"A": 1})
+    shop.reverse(sale, {"A": 1}, location="quarantine")
+    shop.reverse(sale, {"A": 1, "B": 1}, restock=False)
+    report = shop.undo_import(wrong)
+    assert (report.changes, report.remaining) == ((Line("A", 2, "main"),), ())
+
+
+@pytest.mark.parametrize("rows", ["A,8 B,1 A,-5", "A,-5 B,1 A,8"])
+def test_level_in_several_batches_is_undone_by_its_net_change(
+    shop: InventoryStore, load: Load, rows: str
+) -> None:
+    wrong = load("adjust", f"sku,quantity {rows}")
+    shop.ship({"A": 11})
+    preview, report = shop.undo_import(wrong, dry_run=True), shop.undo_import(wrong)
+    assert (preview.changes, preview.remaining) == (report.changes, report.remaining)
+    assert (stock(shop), left(report)) == ([0, 10, 10], [("A", -1, "sold or moved since")])
+
+
+def test_part_of_a_huge_quantity_is_undone(shop: InventoryStore, load: Load) -> None:
+    wrong = load("set", "sku,on_hand A,4006381333931")
+    shop.ship({"A": 11})
+    assert left(shop.undo_import(wrong)) == [("A", -1, "sold or moved since")]
+    assert stock(shop)[0] == 0
+
+
+def test_backorders_do_not_hinder_an_undo(shop: InventoryStore, load: Load) -> None:
+    shop.backorder({"A": 15})
+    assert shop.undo_import(load("receive", DELIVERY)).remaining == ()
     assert stock(shop) == [10, 10, 10]
 
 
@@ -236,19 +301,81 @@ def test_level_that_was_set_or_counted_since_is_left_alone(
     wrong = load("receive", DELIVERY)
     later = load("set", "sku,on_hand A,15")
     count = shop.open_count().id
-    shop.record_count(count, {"B": 10})
+    shop.record_count(count, {"B": 11})
+    applied = shop.apply_count(count).seq
     fix = shop.set_on_hand("C", 10, force=True).seq
     assert [each.reason.partition(" by ")[2] for each in shop.undo_import(wrong).remaining] == [
         f"import {later}",
         f"stocktake {count}",
         f"seq {fix}",
     ]
-    assert stock(shop) == [15, 15, 10]
+    assert stock(shop) == [15, 11, 10]
     shop.undo_import(later)
-    shop.discard_count(count)
+    shop.reverse(applied)
     shop.reverse(fix)
     assert shop.undo_import(wrong).remaining == ()
     assert stock(shop) == [10, 10, 10]
+
+
+@pytest.mark.parametrize("ending", ["apply_count", "discard_count"])
+def test_undo_during_a_stocktake_removes_the_units_once(
+    shop: InventoryStore, load: Load, ending: str
+) -> None:
+    count = shop.open_count()
+    shop.record_count(count, {"A": 10})
+    wrong = load("receive", DELIVERY)
+    shop.record_count(count, {"B": 10})
+    assert shop.undo_import(wrong).remaining == ()
+    getattr(shop, ending)(count)
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_line_that_was_counted_before_the_import_does_not_replace_it(
+    shop: InventoryStore, load: Load
+) -> None:
+    count = shop.open_count()
+    shop.record_count(count, {"A": 9})
+    wrong = load("receive", DELIVERY)
+    shop.record_count(count, {"B": 1})
+    shop.remove_from_count(count, ["B"])
+    shop.apply_count(count)
+    assert shop.undo_import(wrong).remaining == ()
+    assert stock(shop) == [9, 10, 10]
+
+
+def test_count_just_before_a_command_of_the_undo_stays_true(
+    shop: InventoryStore, load: Load
+) -> None:
+    wrong = load("receive", DELIVERY)
+    before_send(shop, lambda: shop.set_on_hand("A", 10, force=True, reason="count"))
+    report = shop.undo_import(wrong)
+    assert ([each.sku for each in report.changes], report.remaining) == (["B", "C"], ())
+    assert stock(shop) == [10, 10, 10]
+
+
+def test_set_import_that_superseded_a_stocktake_is_undone(shop: InventoryStore, load: Load) -> None:
+    shop.record_count(shop.open_count(), {"A": 9})
+    shop.undo_import(load("set", "sku,on_hand,reason A,50,count"))
+    assert stock(shop) == [10, 10, 10]
+    assert shop.ship({"A": 1}, occurred_at=datetime(2020, 1, 1, tzinfo=UTC)).already_counted == ()
+
+
+def test_item_keeps_barcodes_that_were_added_after_the_import(
+    shop: InventoryStore, load: Load
+) -> None:
+    wrong = load("items", "sku,name A,x")
+    shop.put_item("A", barcodes=["1"])
+    assert shop.undo_import(wrong).reverted_items == ("A",)
+    assert (shop.get_item("A").name, shop.get_item("A").barcodes) == ("a", ("1",))
+
+
+def test_unit_that_was_changed_and_changed_back_is_left_alone(
+    shop: InventoryStore, load: Load
+) -> None:
+    wrong = load("adjust", "sku,quantity A,-10 B,-10")
+    shop.put_item("A", scale=3)
+    shop.put_item("A", scale=0)
+    assert left(shop.undo_import(wrong)) == [("A", 10, "the item's unit has changed")]
 
 
 def test_deleted_items_and_changed_units_are_left_alone(shop: InventoryStore, load: Load) -> None:
