@@ -15,7 +15,7 @@ from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import LineRow, Metadata, NeverLate, Sourcing
 from distinv.inventory.protocol.rules import LIMITS, check_text
-from distinv.model import EPOCH, AttributeValue, Count, Cursor, Line, Lines, Reservation
+from distinv.model import EPOCH, MAIN, AttributeValue, Count, Cursor, Line, Lines, Reservation
 
 
 def text(value: Any) -> Any:
@@ -131,9 +131,13 @@ def names_of(what: str, names: Iterable[str]) -> tuple[str, ...]:
     return tuple(map(text, names))
 
 
-def sourcing_of(locations: Iterable[str] | None, split: bool, keep: int) -> Sourcing:
+def sourcing_of(
+    location: str, locations: Iterable[str] | None, split: bool, keep: int
+) -> tuple[str, Sourcing]:
+    """Return the `location` and `sourcing` fields of an operation."""
     names = None if locations is None else names_of("locations", locations)
-    return Sourcing(names, flag("split", split), exact_int(keep))
+    is_unused = names is not None and location == MAIN
+    return "" if is_unused else location, Sourcing(names, flag("split", split), exact_int(keep))
 
 
 def time_us_of(at: datetime) -> int:

@@ -180,6 +180,8 @@ def _method(build: Callable[P, Call[T]]) -> AsyncMethod[P, T]:
             return value
         value = await self._backend.send(call, timeout)
         if isinstance(value, (Reservation, Count)) and value.replayed:
+            if isinstance(call.operations[0], commands.FulfillLines):
+                return value  # Its version identifies the shipment for `reverse`.
             # A replay returns the result of the first attempt. Read the current state, because the
             # reservation or stocktake may have ended, and its units may have been sold since.
             get = (

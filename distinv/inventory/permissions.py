@@ -104,6 +104,8 @@ def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]
     match target:
         case Stock() | NewStocktake():
             return (target.location,)
+        case OfReservation(locations=tuple() as locations):
+            return locations
         case OfReservation():
             row = tables.reservations.rows.get(target.id)
             return (None,) if row is None else [line[1] for line in row.lines or row.fulfilled]

@@ -251,7 +251,7 @@ def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
         database.execute("DELETE FROM barcodes")  # The store rebuilds this index as it runs.
         database.execute("DELETE FROM last_counts")
         write(
-            "INSERT INTO last_counts VALUES (?, ?, ?, ?, ?)",
+            "INSERT INTO last_counts VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
             ((*key, *count) for key, count in replay.last_counts.items()),
         )
     counts = [(row.id, row.state, encode_row(row)) for row in replay.counts.values()]

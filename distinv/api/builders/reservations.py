@@ -71,7 +71,7 @@ def reserve(
     about = metadata_of(options)
     if not flag("commit", commit) and locations is None and type(keep) is int and not keep:
         return call_of(commands.Reserve(rows, location, ttl_us, about), options, last_reservation)
-    sourcing = sourcing_of(locations, split, keep)
+    location, sourcing = sourcing_of(location, locations, split, keep)
     operation = commands.ReserveFrom(rows, location, sourcing, None if commit else ttl_us, about)
     return call_of(operation, options, last_reservation)
 

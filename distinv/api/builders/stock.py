@@ -83,7 +83,7 @@ def ship(
     rows, location, about = rows_of(lines), text(location), metadata_of(options)
     if locations is None and type(keep) is int and not keep:
         return call_of(commands.Ship(rows, location, about), options, receipt_of)
-    operation = commands.ShipFrom(rows, location, sourcing_of(locations, split, keep), about)
+    operation = commands.ShipFrom(rows, *sourcing_of(location, locations, split, keep), about)
     return call_of(operation, options, receipt_of)
 
 
@@ -250,9 +250,9 @@ def reverse(
     the command moved. The reference defaults to that of a sale.
 
     With the reason "correction", the entry is taken to be a mistake. If its level has been counted
-    since, `on_hand` is already right and stays unchanged. With the reason "returned", the goods
-    really move. The default is "returned" for a sale if you pass `lines`, `location` or `restock`,
-    and "correction" otherwise.
+    since, `on_hand` is already right and stays unchanged. With the reason "returned", or with any
+    other reason for a sale, the goods really move. The default is "returned" for a sale that is
+    reversed in parts or with `location` or `restock`, and "correction" otherwise.
 
     Args:
         seq: Seq of the command to reverse.

@@ -57,6 +57,9 @@ def record_count(
     Each quantity is compared with the stock on hand when this command is applied, so record it
     right after counting. Unless `add` is set, recording a SKU again replaces its line.
 
+    `occurred_at` gives the time of the count for the rules on late movements, but does not change
+    the expected quantities. A line that is older than its level's last count is superseded at once.
+
     Args:
         count: The stocktake or its id.
         lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
@@ -71,6 +74,7 @@ def record_count(
         UnknownCount: The stocktake does not exist.
         UnknownItem: An item does not exist.
         AlreadyExists: The stocktake has already been applied or discarded.
+        Rejected: `add` is set, and a line has been superseded.
         TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
     """
     kind = commands.AddToCount if flag("add", add) else commands.RecordCount

@@ -40,8 +40,12 @@ class Moment(NamedTuple):
 
     seq: int
     time_us: int
+    is_stocktake: bool = False
+    """Whether the movement is the variance of a stocktake that was applied at `seq`."""
 
     def precedes(self, count: LastCount | CountLineRow) -> bool:
+        if self.is_stocktake:  # It has superseded all earlier lines.
+            return isinstance(count, CountLineRow) or self.seq < count.applied_seq
         return self.seq < count.seq or (self.time_us < count.time_us and count.seq > 0)
 
 
@@ -134,17 +138,16 @@ def mark_counted(transaction: Transaction, cell: LevelCell, seq: int, time_us: i
     last_counts, key = transaction.tables.last_counts, key_of(cell)
     before = last_counts.get(key)
     transaction.add_undo(last_counts.put, key, before)
-    time_us = time_us if before is None else max(time_us, before.time_us)
-    last_counts.put(key, LastCount(seq, time_us, transaction.seq))
+    last_counts.put(key, LastCount(seq, time_us, transaction.seq).after(before))
 
 
-def forget_counts(transaction: Transaction, cells: Iterable[LevelCell], applied_seq: int) -> None:
-    """Forget the last counts that the command at `applied_seq` made, because it is reversed."""
+def withdraw_counts(transaction: Transaction, cells: Iterable[LevelCell], applied_seq: int) -> None:
+    """Fall back to the earlier counts, because the command at `applied_seq` is reversed."""
     last_counts = transaction.tables.last_counts
     for key in map(key_of, cells) if transaction.protocol >= ORDERS_SINCE else ():
         if (before := last_counts.get(key)) is not None and before.applied_seq == applied_seq:
             transaction.add_undo(last_counts.put, key, before)
-            last_counts.put(key, None)
+            last_counts.put(key, before.earlier())
 
 
 def expecting_more(transaction: Transaction, line: CountLineRow, delta: int) -> CountLineRow:

@@ -19,7 +19,7 @@ from distinv.inventory.apply.amounts import (
     lines_of,
     spread,
 )
-from distinv.inventory.apply.late import Moment, Timing, forget_counts, key_of, late_time
+from distinv.inventory.apply.late import Moment, Timing, key_of, late_time, withdraw_counts
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -54,23 +54,54 @@ RETURNED = "returned"
 
 @applies(Reverse)
 def _reverse(transaction: Transaction, operation: Reverse) -> None:
-    record = _reversible(transaction, operation.seq)
-    is_return = operation.about.reason == RETURNED
-    _undo(transaction, record, ReverseLines(record.seq, (), about=operation.about), is_return)
+    _reverse_lines(transaction, ReverseLines(operation.seq, (), about=operation.about))
 
 
 @applies(ReverseLines)
 def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
-    record, about = _reversible(transaction, operation.seq), operation.about
-    is_elsewhere = operation.destination is not None or not operation.restock
-    if is_sale(record):
-        about = replace(about, reason=about.reason or RETURNED)
-        is_return = is_elsewhere or about.reason != ReverseLines.reason
-    elif is_elsewhere:
-        raise OperationRejected(Reason.NOT_A_SALE, record.seq)
-    else:
-        is_return = about.reason == RETURNED
-    _undo(transaction, record, replace(operation, about=about), is_return)
+    record, tables = _reversible(transaction, operation.seq), transaction.tables
+    moved, is_new = _moved(record), transaction.protocol >= ORDERS_SINCE
+    if not moved:
+        raise OperationRejected(Reason.MOVED_NOTHING, record.seq)
+    done = amounts_of(tables.partial_reversals.get(record.seq)) if is_new else {}
+    about, is_return = (
+        _classify(record, operation, bool(done)) if is_new else (operation.about, False)
+    )
+    transaction.weight += len(moved) // 4 if operation.lines else 0
+    left = {key: abs(delta) - done.get(key, 0) for key, delta in moved.items()}
+    wanted = _wanted(record, operation.lines, moved, left) if operation.lines else left
+    changes: dict[LevelCell, int] = {}
+    for sku, location, quantity in lines_of(wanted):
+        cell = tables.level(sku, operation.destination or location)
+        delta = -quantity if moved[sku, location] > 0 else quantity
+        changes[cell] = changes.get(cell, 0) + (delta if operation.restock else 0)
+    check_reversible(transaction, record, [cell.item for cell in changes])
+    withdraw_counts(transaction, changes, record.seq)
+    timing = Timing.of(transaction, about) if is_return else _timing_of(transaction, record, about)
+    check_available(timing.uncounted([(cell, -delta) for cell, delta in changes.items()]))
+    for cell, delta in changes.items():
+        check_overflow(transaction, cell, delta)
+    is_whole = all(wanted.get(key, 0) == quantity for key, quantity in left.items())
+    subject = _remember(transaction, record.seq, None if is_whole else added(done, wanted))
+    shifts = [(cell, delta, 0, 0) for cell, delta in changes.items()]
+    timing.record(operation.kind, about, shifts, subject)
+
+
+def _classify(record: Record, operation: ReverseLines, has_parts: bool) -> tuple[Metadata, bool]:
+    """Return a reversal's metadata with defaults filled in, and whether it is a return."""
+    about, is_elsewhere = (
+        operation.about,
+        operation.destination is not None or not operation.restock,
+    )
+    if not is_sale(record):
+        if is_elsewhere:
+            raise OperationRejected(Reason.NOT_A_SALE, record.seq)
+        return about, about.reason == RETURNED
+    default = RETURNED if operation.lines or is_elsewhere or has_parts else ""
+    about = replace(
+        about, reason=about.reason or default, reference=about.reference or _reference_of(record)
+    )
+    return about, is_elsewhere or about.reason not in ("", ReverseLines.reason)
 
 
 def _reversible(transaction: Transaction, seq: int) -> Record:
@@ -84,40 +115,6 @@ def _reversible(transaction: Transaction, seq: int) -> Record:
     if (by := ledger.reverser_of(seq)) is not None:
         raise OperationRejected(Reason.ALREADY_REVERSED, seq, by)
     return record
-
-
-def _undo(
-    transaction: Transaction, record: Record, operation: ReverseLines, is_return: bool
-) -> None:
-    tables, about, is_new = (
-        transaction.tables,
-        operation.about,
-        transaction.protocol >= ORDERS_SINCE,
-    )
-    moved = _moved(record)
-    if not moved:
-        raise OperationRejected(Reason.MOVED_NOTHING, record.seq)
-    transaction.weight += len(moved) // 4 if operation.lines else 0
-    done = amounts_of(tables.partial_reversals.get(record.seq)) if is_new else {}
-    left = {key: abs(delta) - done.get(key, 0) for key, delta in moved.items()}
-    wanted = _wanted(record, operation.lines, moved, left) if operation.lines else left
-    changes: dict[LevelCell, int] = {}
-    for sku, location, quantity in lines_of(wanted):
-        cell = tables.level(sku, operation.destination or location)
-        delta = -quantity if moved[sku, location] > 0 else quantity
-        changes[cell] = changes.get(cell, 0) + (delta if operation.restock else 0)
-    check_reversible(transaction, record, [cell.item for cell in changes])
-    forget_counts(transaction, changes, record.seq)
-    timing = Timing.of(transaction, about) if is_return else _timing_of(transaction, record, about)
-    check_available(timing.uncounted([(cell, -delta) for cell, delta in changes.items()]))
-    for cell, delta in changes.items():
-        check_overflow(transaction, cell, delta)
-    if is_new and not about.reference and is_sale(record):
-        about = replace(about, reference=_reference_of(record))
-    is_whole = all(wanted.get(key, 0) == quantity for key, quantity in left.items())
-    subject = _remember(transaction, record.seq, None if is_whole else added(done, wanted))
-    shifts = [(cell, delta, 0, 0) for cell, delta in changes.items()]
-    timing.record(operation.kind, about, shifts, subject)
 
 
 def _moved(record: Record) -> Amounts:
@@ -158,10 +155,10 @@ def _timing_of(transaction: Transaction, record: Record, about: Metadata) -> Tim
     if isinstance(about.occurred, NeverLate):
         return Timing(transaction, None)
     moments = {
-        # Every count that a stocktake has not superseded is later than that stocktake.
         (line.sku, line.location): Moment(
-            -1 if effect.kind == Kind.APPLY_COUNT else record.seq,
+            record.seq,
             late_time(effect.about, record.time_us) if effect.kind in _DATED else NEVER,
+            is_stocktake=effect.kind == Kind.APPLY_COUNT,
         )
         for effect in record.effects
         if effect.kind not in NON_MOVING_KINDS and effect.kind != Kind.ALREADY_COUNTED

@@ -46,7 +46,7 @@ def _allocate(
     fixed = tuple([line for line in operation.lines if line.location or not has_choice])
     taken = dict(tables.summed(fixed, operation.location))
     for cell in taken:
-        if not cell.location.sellable:
+        if not cell.location.sellable and not timing.is_counted(cell):
             raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
 
     def supply(cell: LevelCell) -> int:

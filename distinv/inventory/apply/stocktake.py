@@ -17,7 +17,13 @@ from typing import Any
 import msgspec
 
 from distinv.inventory.apply.holds import release
-from distinv.inventory.apply.late import count_time, expecting_more, mark_counted, revise_open_lines
+from distinv.inventory.apply.late import (
+    Timing,
+    count_time,
+    expecting_more,
+    mark_counted,
+    revise_open_lines,
+)
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -73,6 +79,7 @@ def _open_count(transaction: Transaction, operation: OpenCount) -> None:
 def _record_count(transaction: Transaction, operation: RecordCount | AddToCount) -> None:
     row = _find(transaction, operation.count)
     recorded = {line.sku: line for line in row.lines}
+    timing = Timing.of(transaction, operation.about)
     is_dated = transaction.protocol >= ORDERS_SINCE
     moment = (transaction.seq, count_time(transaction, operation.about)) if is_dated else (0, 0)
     counted: dict[str, int] = {}
@@ -85,7 +92,9 @@ def _record_count(transaction: Transaction, operation: RecordCount | AddToCount)
             lines[sku] = _added(transaction, line_so_far, cell, quantity)
         else:
             measure = measure_of(transaction, cell.item)
-            lines[sku] = CountLineRow(sku, quantity, cell.on_hand, measure, *moment)
+            lines[sku] = CountLineRow(
+                sku, quantity, cell.on_hand, measure, *moment, superseded=timing.is_counted(cell)
+            )
     together = recorded | lines
     if len(together) > transaction.limits.lines_per_command:
         raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)
@@ -108,6 +117,8 @@ def _added(
     shelf in between, the stock therefore ends too low rather than too high.
     """
     check_counted_unit(transaction, line, cell.item)
+    if line.superseded:
+        raise OperationRejected(Reason.LINE_SUPERSEDED, line.sku)
     if line.counted + quantity > transaction.limits.level_max:
         raise OperationRejected(Reason.LEVEL_OVERFLOW, line.sku, cell.location.name)
     return msgspec.structs.replace(line, counted=line.counted + quantity)

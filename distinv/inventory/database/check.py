@@ -185,8 +185,9 @@ _INVALID_ROWS_SINCE_5 = {
     f" OR {_is_not_count('shard', 'last')}",
     "index_steps": f"{_is_not('blob', 'keys', 'refs')} OR {_is_not_count('step', 'seq')}",
     "barcodes": f"{_is_not('text', 'code')} OR typeof(sku) NOT IN ('text', 'blob')",
-    "last_counts": f"{_is_not('text', 'sku', 'location')} OR {_is_not('integer', 'time_us')}"
-    f" OR {_is_not_count('seq', 'applied_seq')}",
+    "last_counts": f"{_is_not('text', 'sku', 'location')}"
+    f" OR {_is_not('integer', 'time_us', 'earlier_time_us')}"
+    f" OR {_is_not_count('seq', 'applied_seq', 'earlier_seq', 'earlier_applied_seq')}",
     "partial_reversals": f"{_is_not('blob', 'body')} OR {_is_not_count('seq', 'by_seq')}",
 }
 

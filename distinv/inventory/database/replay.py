@@ -244,9 +244,7 @@ class Replay:
                     self._counted((line.sku, line.location), record.seq, time_us, record.seq)
             case Reversed(seq=seq) | PartlyReversed(seq=seq):
                 for line in effect.lines:
-                    last = self.last_counts.get((line.sku, line.location))
-                    if last is not None and last.applied_seq == seq:
-                        del self.last_counts[line.sku, line.location]
+                    self._withdraw_count((line.sku, line.location), seq)
             case ThresholdRow(sku=sku, reorder_point=point) if effect.kind not in SIGNALS:
                 self.thresholds.pop(sku, None)
                 if point >= 0:
@@ -265,9 +263,16 @@ class Replay:
                 level.waiting += times * quantity
 
     def _counted(self, key: Key, seq: int, time_us: int, applied_seq: int) -> None:
-        before = self.last_counts.get(key)
-        time_us = time_us if before is None else max(time_us, before.time_us)
-        self.last_counts[key] = LastCount(seq, time_us, applied_seq)
+        self.last_counts[key] = LastCount(seq, time_us, applied_seq).after(
+            self.last_counts.get(key)
+        )
+
+    def _withdraw_count(self, key: Key, applied_seq: int) -> None:
+        last = self.last_counts.get(key)
+        if last is not None and last.applied_seq == applied_seq:
+            del self.last_counts[key]
+            if (earlier := last.earlier()) is not None:
+                self.last_counts[key] = earlier
 
     def _count(self, record: Record, kind: int, row: CountRow) -> None:
         before = self.counts.get(row.id, row)

@@ -104,7 +104,8 @@ _TABLES_SINCE_5 = (
 )""",
     """CREATE TABLE last_counts (
     sku TEXT NOT NULL, location TEXT NOT NULL, seq INTEGER NOT NULL, time_us INTEGER NOT NULL,
-    applied_seq INTEGER NOT NULL, PRIMARY KEY (sku, location)
+    applied_seq INTEGER NOT NULL, earlier_seq INTEGER NOT NULL, earlier_time_us INTEGER NOT NULL,
+    earlier_applied_seq INTEGER NOT NULL, PRIMARY KEY (sku, location)
 ) WITHOUT ROWID""",
     """CREATE TABLE partial_reversals (
     seq INTEGER NOT NULL, by_seq INTEGER NOT NULL, body BLOB NOT NULL, PRIMARY KEY (seq, by_seq)

@@ -560,18 +560,21 @@ class Sourcing(ArrayStruct, frozen=True):
     """The rules for choosing the locations from which an order is taken."""
 
     locations: tuple[str, ...] | None
-    """Candidates in order of preference, or None to use the operation's location."""
+    """Candidates in order of preference, or None to use the operation's location.
+
+    If there are candidates, the operation's location is empty.
+    """
     split: bool
     keep: int
     """Number of available units to leave at each level."""
 
     def check(self, lines: tuple[LineRow, ...], location: str, limits: Limits) -> None:
         _check_lines(lines, limits, check_quantity)
-        check_location(location, limits)
         check_bound("keep", self.keep, limits)
         if self.locations is None:
+            check_location(location, limits)
             return
-        if not self.locations or location != MAIN:
+        if not self.locations or location != "":
             raise error_of(Reason.LOCATIONS)
         if len(lines) * len(self.locations) > (most := 4 * limits.lines_per_command):
             raise error_of(Reason.TOO_MANY_CHOICES, most)
@@ -660,7 +663,7 @@ class FulfillLines(BaseOperation, frozen=True, tag=26):
         _check_lines(self.lines, limits, check_quantity)
 
     def touches(self) -> Sequence[Target]:
-        return [OfReservation(self.reservation)]
+        return [_part_of(self.reservation, self.lines)]
 
 
 @operation(since=3, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED)
@@ -676,7 +679,7 @@ class ReleaseLines(BaseOperation, frozen=True, tag=27):
         _check_lines(self.lines, limits, check_quantity)
 
     def touches(self) -> Sequence[Target]:
-        return [OfReservation(self.reservation)]
+        return [_part_of(self.reservation, self.lines)]
 
 
 @operation(since=3, right="sell", kind=Kind.BACKORDER, reason=None, across=Across.REJECTED)
@@ -995,6 +998,11 @@ def _check_attributes(attributes: dict[str, AttributeValue], limits: Limits) -> 
 def _check_ttl(ttl_us: int, limits: Limits) -> None:
     if type(ttl_us) is not int or not 1 <= ttl_us <= limits.reservation_ttl_us:
         raise error_of(Reason.TTL, limits.reservation_ttl_us // 1_000_000)
+
+
+def _part_of(reservation: int, lines: tuple[LineRow, ...]) -> OfReservation:
+    named = [line.location for line in lines if line.location]
+    return OfReservation(reservation, tuple(named) if len(named) == len(lines) else None)
 
 
 def _stock_of(lines: tuple[LineRow, ...], location: str, sign: int) -> list[Stock]:

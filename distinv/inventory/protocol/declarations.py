@@ -58,6 +58,8 @@ class OfReservation(msgspec.Struct, frozen=True):
     """The stock that a reservation holds."""
 
     id: int
+    locations: tuple[str, ...] | None = None
+    """If set, the stock changes only at these locations."""
 
 
 class OfStocktake(msgspec.Struct, frozen=True):

@@ -37,7 +37,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.protocol.rules import (
     LIMITS,
-    check_level,
+    check_bound,
     check_location,
     check_number,
     check_sku,
@@ -266,7 +266,7 @@ class SurplusQuery(BaseQuery, frozen=True, tag=15):
 
     def check(self, limits: Limits) -> None:
         AvailableQuery(self.sku, self.locations).check(limits)
-        check_level(self.keep, limits)
+        check_bound("keep", self.keep, limits)
 
 
 @query(right="read", routing=QueryRouting.REJECTED)

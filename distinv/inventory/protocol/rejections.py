@@ -146,6 +146,7 @@ class Reason(IntEnum):
     EMPTY_BARCODE = 93
     TOO_MANY_BARCODES = 94
     BOUND = 95
+    LINE_SUPERSEDED = 96
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -343,6 +344,11 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         "A barcode must be a string of at most {} characters, not {}.",
     ),
     Reason.BOUND: (InvalidQuantity, "{} must be an int from 0 to {}."),
+    Reason.LINE_SUPERSEDED: (
+        Rejected,
+        "The line for {!r} has been superseded, so nothing can be added to it. Count all its "
+        "shelves again, and record the total.",
+    ),
     Reason.EMPTY_BARCODE: (InvalidRequest, "A barcode must not be blank."),
     Reason.TOO_MANY_BARCODES: (InvalidRequest, "An item can have at most {} barcodes."),
 }

@@ -23,6 +23,20 @@ class LastCount(NamedTuple):
     """Seq of the command that recorded the count."""
     time_us: int
     applied_seq: int
+    earlier_seq: int = 0
+    """The fields of the count before, which applies again if this one is reversed, or 0."""
+    earlier_time_us: int = 0
+    earlier_applied_seq: int = 0
+
+    def after(self, before: LastCount | None) -> LastCount:
+        """Return this count as the successor of another."""
+        if before is None:
+            return self
+        earlier = before[3:] if before.applied_seq == self.applied_seq else before[:3]
+        return LastCount(self.seq, max(self.time_us, before.time_us), self.applied_seq, *earlier)
+
+    def earlier(self) -> LastCount | None:
+        return LastCount(*self[3:]) if self.earlier_seq else None
 
 
 class LastCounts:
@@ -42,9 +56,9 @@ class LastCounts:
 
     def _stored(self, key: tuple[str, str]) -> LastCount | None:
         row = self._database.execute(
-            "SELECT seq, time_us, applied_seq FROM last_counts WHERE sku = ? AND location = ?", key
+            "SELECT * FROM last_counts WHERE sku = ? AND location = ?", key
         ).fetchone()
-        return None if row is None else LastCount(*row)
+        return None if row is None else LastCount(*row[2:])
 
     def write(self) -> None:
         """Write the changes in the open transaction."""
@@ -55,7 +69,7 @@ class LastCounts:
                 execute("DELETE FROM last_counts WHERE sku = ? AND location = ?", key)
             if count is not None:
                 self.digest_change += contribution("last_counts", *key, *count)
-                execute("INSERT INTO last_counts VALUES (?, ?, ?, ?, ?)", (*key, *count))
+                execute("INSERT INTO last_counts VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (*key, *count))
         self.changed = {}
 
 
