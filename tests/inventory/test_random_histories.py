@@ -33,11 +33,17 @@ def tables_of(machine: StateMachine) -> dict[str, list[Any]]:
 
 
 class History:
+    """A log that starts under protocol 2, so that older rows take part as well."""
+
     def __init__(self, seed: int, machine: StateMachine) -> None:
-        self.commands, self.log, self.number = RandomCommands(seed, protocol=3), Log(machine), 0
-        self.log.append(ClusterSettings(3, ()))
+        self.commands, self.log, self.number = RandomCommands(seed, protocol=2), Log(machine), 0
+        self.log.append(ClusterSettings(2, ()))
         self.session = self.log.open()
         self.send(OPENING)
+        for _ in range(50):
+            self.step()
+        self.log.append(ClusterSettings(3, ()))
+        self.commands.protocol = 3
 
     def send(self, call: calls.Call[Any]) -> bytes:
         self.number += 1
