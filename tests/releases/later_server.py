@@ -56,7 +56,7 @@ def record_new_kinds() -> None:
         if getattr(subject, "reference", "") == "waiting":
             subject = transaction.subjects[-1] = replace(subject, state=NEW)
         kind = kind if kind in kept else kind + NEW
-        lines = [(*line, 7) for line in lines]
+        lines = [(*(*line, 0, 0)[:9], 7) for line in lines]  # The store omits trailing zeros.
         transaction.effects.append(
             (kind, about, lines, item, location, subject or history.NewSubject(), 7)
         )
