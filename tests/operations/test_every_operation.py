@@ -124,12 +124,9 @@ def checked_locations(steps, store):
             *named,
             *(line.location for line in store.get_reservation(arguments["reservation"]).lines),
         }
-    is_chosen = (
-        any(line.location is None for line in arguments["lines"])
-        if "locations" in arguments
-        else False
-    )
-    return set(arguments["locations"]) if is_chosen else set()
+    if "locations" in arguments and not all(line.location for line in arguments["lines"]):
+        return set(arguments["locations"])
+    return set()
 
 
 @every_command

@@ -1,13 +1,55 @@
-"""The simulator's workload includes every command of the reference model."""
+"""The simulator's workload includes every command of the reference model, and its rare cases."""
 
 from random import Random
+from typing import get_args
 
 from distinv.config import Limits
+from distinv.inventory.protocol import commands
+from distinv.testing.reference.model import ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS
 from distinv.testing.simulator.checkers import History
-from distinv.testing.simulator.workload import Workload
+from distinv.testing.simulator.workload import SETUP, Workload
+from distinv.testing.virtual_network import EPOCH_US
 
 
 def test_workload_generates_every_command_of_the_reference_model() -> None:
-    workload = Workload(Random(0), History(Limits()), any_command=True)
-    assert {name for _ in range(5_000) for name, _ in workload.next().operations} == set(COMMANDS)
+    workload = Workload(Random(0), History(Limits()), any_command=True, archiving=True)
+    drawn = [each for _ in range(5_000) for each in workload.next().operations]
+    assert {name for name, _ in drawn} == {*COMMANDS, "archive"}
+    kinds = {type(build([each]).operations[0]) for each in drawn}
+    assert kinds == set(get_args(commands.Operation))
+
+
+def cases_of(model: ReferenceModel, operations: list) -> set[str]:
+    """Execute a command, and return the names of the rare cases that it reaches."""
+    result, (name, arguments) = model.execute(operations), operations[0]
+    if result.code or len(operations) > 1:
+        return {"rollback"} if result.receipt.get("operation") else set()
+    receipt = result.receipt
+    counts = sum(table == "counts" for table, _ in result.subjects)
+    cases = {
+        "already counted": receipt["already_counted"],
+        "late for an open line": name in ("receive", "adjust") and counts,
+        "late correction": name == "reverse" and receipt["already_counted"],
+        "overlapping stocktakes": name == "apply_count" and counts > 1,
+        "superseded": receipt["superseded"],
+        "partial return": name == "reverse" and arguments.get("lines"),
+        "partial shipment": name == "fulfill" and result.value["state"] != "fulfilled",
+        "ready": model.changes[-1]["kind"] == "backorder_ready",
+        "split": "locations" in arguments and len(arguments["lines"]) < len(receipt["levels"]),
+    }
+    return {case for case, is_reached in cases.items() if is_reached}
+
+
+def test_short_runs_reach_the_rare_cases_of_orders_and_stocktakes() -> None:
+    reached: set[str] = set()
+    for seed in range(30):
+        history = History(Limits())
+        model, workload = history.model, Workload(Random(seed), history, any_command=True)
+        model.state.protocol = 3
+        model.pass_time(EPOCH_US)
+        for command in SETUP:
+            model.execute(command.operations)
+        for _ in range(100):
+            reached |= cases_of(model, [*workload.next().operations])
+    assert len(reached) == 10, reached

@@ -70,7 +70,7 @@ class Draw:
 
     def point(self, state: State) -> int | datetime | None:
         """Draw a seq or a time in the history or just outside it, or None for the present."""
-        seq, _, time_us, _ = self.one(*state.past or [(0, False, 0, {})])
+        seq, time_us = self.one(*[(each.seq, each.time_us) for each in state.past] or [(0, 0)])
         time = EPOCH + timedelta(microseconds=max(0, time_us - self.one(0, 0, 1)))
         return self.one(None, None, seq, seq + 1, time)
 

@@ -227,7 +227,8 @@ class ReferenceModel:
         moving = [each for at, each in operations.items() if at in effects.touched_by]
         rows = {key: self.state.levels[key] for key in effects.moved}
         is_expiry = effects.operations[0]["kind"] == "expire"
-        self.state.past.append(PastLevels(self.state.seq, is_expiry, self.state.time_us, rows))
+        when = self.state.seq, is_expiry, self.state.time_us, self.state.protocol
+        self.state.past.append(PastLevels(*when, rows))
         lines = [rows[key] | {"delta": delta} for key, delta in effects.moved.items()]
         for line in lines:
             del line["version"]

@@ -104,7 +104,7 @@ def _wanted(
     """Match lines with the units that left, and also with those that arrived, as in a transfer."""
     is_transfer = any(each["kind"] == "transfer" for each in original.operations)
     if is_transfer and any(location for _, location in lines):
-        raise Rejection("invalid_request")
+        raise Rejection("invalid_location")
     wanted: Quantities = {}
     unmatched, default = lines, next(iter(moved))[1]
     for sign in (-1, 1):

@@ -31,11 +31,13 @@ def draw_sourced_order(draw: Draw, state: State) -> Row:
     if draw.one(True, False):
         return draw.order() | draw.one({}, {}, {}, {"keep": draw.one(1, 2)})
     names = [draw.location(), *draw.random.sample(sorted({*draw.locations}), 2)]
-    sku = draw.sku()
-    stock = [state.level((sku, name))["available"] for name in {*names}]
-    needs_splitting = [Line(sku, draw.one(max(stock) + 1, sum(stock) or 1))]
+    lines = draw.one(draw.lines(), draw.lines(located=True))
+    for sku in draw.sku(), draw.sku():
+        stock = [state.level((sku, name))["available"] for name in names[1:]]
+        if all(stock) and draw.one(True, False):  # Neither location has enough on its own.
+            lines = [Line(sku, draw.one(max(stock) + 1, sum(stock)))]
     return {
-        "lines": draw.one(needs_splitting, draw.lines(), draw.lines(located=True)),
+        "lines": lines,
         "locations": names[draw.one(0, 0, 1) :],
         "split": draw.one(True, True, False),
         "keep": draw.one(0, 0, 0, 1),

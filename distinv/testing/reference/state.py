@@ -59,6 +59,7 @@ class PastLevels(NamedTuple):
     seq: int
     is_expiry: bool
     time_us: int
+    protocol: int
     rows: dict[LevelKey, Row]
 
 

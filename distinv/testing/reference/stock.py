@@ -22,6 +22,7 @@ from distinv.testing.reference.counting import (
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
 from distinv.testing.reference.state import (
+    ORDERS_SINCE,
     LevelKey,
     Lines,
     Moment,
@@ -169,11 +170,17 @@ def _levels_at(state: State, point: int | datetime | None) -> dict[LevelKey, Row
     return rows
 
 
+def _draw_at(draw: Draw, state: State) -> int | datetime | None:
+    """Draw `at`, unless the history is of an older protocol, where only `on_hand` is exact."""
+    is_old = any(each.rows and each.protocol < ORDERS_SINCE for each in state.past)
+    return None if is_old else draw.point(state)
+
+
 def _draw_level(draw: Draw, state: State) -> Row:
     key = draw.sku(), draw.location()
     # Whether a name was known at an earlier time is defined only if it has had stock.
     is_defined = key in state.levels or (key[0] in state.items and key[1] in state.locations)
-    return {"sku": key[0], "location": key[1], "at": draw.point(state) if is_defined else None}
+    return {"sku": key[0], "location": key[1], "at": _draw_at(draw, state) if is_defined else None}
 
 
 @query(_draw_level)
@@ -209,7 +216,7 @@ def available(
 def _draw_listing(draw: Draw, state: State) -> Row:
     location = draw.one(None, draw.location())
     is_defined = location in (None, *state.locations, *(name for _, name in state.levels))
-    at = draw.point(state) if is_defined else None
+    at = _draw_at(draw, state) if is_defined else None
     return draw.prefix() | {"location": location, "below": draw.one(None, 3), "at": at}
 
 

@@ -25,11 +25,16 @@ from attrs import define, field, frozen
 from distinv.testing.reference.model import Operation, ReferenceModel, Result
 from distinv.testing.reference.operations import COMMANDS, LevelKey, Row
 from distinv.testing.torture.evidence import Evidence, Observation, Placement, Problem, gather
-from distinv.testing.torture.history import Call
+from distinv.testing.torture.history import Call, decoded
 
 PROBLEMS_MAX = 100
 """Maximum number of problems to report. One bug can cause thousands of them."""
 _SEVERITY = ("lost", "twice", "order", "read", "client", "gap", "servers", "ledger", "answer")
+_NOW_US = 4 * 10**15
+"""The time of every command in the replay, in the year 2096.
+
+A history has no timestamps, so every `occurred_at` must lie well before its first command.
+"""
 
 # These are the fields of the model's rows that a history records.
 _LEVEL = itemgetter("sku", "location", "on_hand", "version")
@@ -85,12 +90,17 @@ def _sorted_rows(answer: Iterable[Iterable[Any]]) -> tuple[tuple[Any, ...], ...]
     return tuple(sorted(tuple(row) for row in answer))
 
 
+def _reservation(row: Row) -> tuple[object, ...]:
+    units = [sum(line["quantity"] for line in row[name]) for name in ("lines", "fulfilled")]
+    return row["id"], row["state"], *units
+
+
 def _operations(call: Call) -> list[Operation]:
     """Return the operations of a command, without the arguments that the model does not need."""
     parts: list[Row] = [{"operation": call.operation, "arguments": call.arguments}]
     operations = []
     for part in call.arguments["operations"] if call.operation == "execute" else parts:
-        name, given = part["operation"], part["arguments"]
+        name, given = part["operation"], decoded(part["arguments"])
         operations.append(
             (name, {each: given[each] for each in _parameters(name) if each in given})
         )
@@ -99,7 +109,7 @@ def _operations(call: Call) -> list[Operation]:
 
 @cache
 def _parameters(name: str) -> list[str]:
-    return [*signature(COMMANDS[name].run).parameters][1:]
+    return [*signature(COMMANDS[name].run).parameters, "reason", "occurred_at", "late"][1:]
 
 
 @define
@@ -130,6 +140,7 @@ class _Checker:
 
     def replay(self) -> None:
         """Execute every command in seq order, and compare the result with the recorded response."""
+        self.model.pass_time(_NOW_US)
         for seq, placement in sorted(self.evidence.placed.items()):
             call = placement.call
             self.model.skip(seq=seq - 1)
@@ -158,6 +169,11 @@ class _Checker:
             if _sorted_rows(answer.get("levels", ())) != levels:
                 self._report(
                     "answer", f"the response should have reported the stock levels {levels}", call
+                )
+            rows = _sorted_rows(map(_reservation, result.receipt["reservations"]))
+            if "reservations" in answer and _sorted_rows(answer["reservations"]) != rows:
+                self._report(
+                    "answer", f"the response should have reported the reservations {rows}", call
                 )
         elif call.outcome == "refused":
             self._compare_rejection(call, result.receipt)

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from datetime import datetime
 from pathlib import Path
-from typing import Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal, TypeAlias
 
 import msgspec
 
@@ -25,6 +26,7 @@ COMMANDS = (
     "adjust",
     "set_on_hand",
     "transfer",
+    "open_count",
     "execute",
 )
 """Operations that are assigned a seq."""
@@ -104,6 +106,7 @@ _ROWS: dict[str, tuple[str, Any]] = {
 
 class _Named(msgspec.Struct, kw_only=True):
     reference: str | None = None
+    occurred_at: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
     key: str | None = None
 
 
@@ -133,9 +136,63 @@ class _Transfer(_Named):
     destination: str
 
 
+class _OpenCount(_Named):
+    location: str = "main"
+
+
+class _Order(_Lines):
+    locations: list[str] | None = None
+    split: bool = True
+    keep: int = 0
+
+
+class _Reserve(_Order, kw_only=True):
+    commit: bool
+    """Must be true, because a history does not tell when a reservation expires."""
+
+    def __post_init__(self) -> None:
+        if not self.commit:
+            raise ValueError("a reservation must have commit=true")
+
+
+class _OfReservation(_Named):
+    reservation: int
+    lines: dict[str, int] | None = None
+
+
+class _Reverse(_Named):
+    seq: int
+    lines: dict[str, int] | None = None
+
+
+class _OfCount(_Named):
+    count: int
+
+
+_PARTS: dict[str, Any] = {
+    "receive": _Lines,
+    "ship": _Order,
+    "adjust": _Lines,
+    "set_on_hand": _SetOnHand,
+    "transfer": _Transfer,
+    "reverse": _Reverse,
+    "reserve": _Reserve,
+    "backorder": _Lines,
+    **dict.fromkeys(("amend", "commit", "fulfill", "release"), _OfReservation),
+    **dict.fromkeys(
+        ("record_count", "remove_from_count", "apply_count", "discard_count"), _OfCount
+    ),
+}
+"""Schema of the arguments of each operation that can be a part of `execute`."""
+
+
 class _Part(msgspec.Struct):
-    operation: Literal["receive", "ship", "adjust", "set_on_hand", "transfer"]
+    operation: str
     arguments: Arguments
+
+    def __post_init__(self) -> None:
+        if self.operation not in _PARTS:
+            raise ValueError(f"the operation must be one of {', '.join(_PARTS)}")
 
 
 class _Execute(_Named):
@@ -156,10 +213,11 @@ _ARGUMENTS: dict[str, Any] = {
     "put_item": _PutItem,
     "put_location": _PutLocation,
     "receive": _Lines,
-    "ship": _Lines,
+    "ship": _Order,
     "adjust": _Lines,
     "set_on_hand": _SetOnHand,
     "transfer": _Transfer,
+    "open_count": _OpenCount,
     "execute": _Execute,
     "levels": _Levels,
     "ledger": Arguments,
@@ -170,6 +228,12 @@ _ARGUMENTS: dict[str, Any] = {
 
 _ENCODER = msgspec.json.Encoder()
 _DECODER = msgspec.json.Decoder(Call)
+
+
+def decoded(arguments: Arguments) -> Arguments:
+    """Return a copy of the arguments in which `occurred_at` is a datetime instead of text."""
+    at = arguments.get("occurred_at")
+    return arguments | ({"occurred_at": msgspec.convert(at, datetime)} if at else {})
 
 
 def write_history(path: str | os.PathLike[str], calls: Iterable[Call]) -> None:
@@ -219,7 +283,7 @@ def _check_arguments(call: Call) -> None:
     msgspec.convert(call.arguments, _ARGUMENTS[call.operation])
     if call.operation == "execute":
         for part in call.arguments["operations"]:
-            msgspec.convert(part["arguments"], _ARGUMENTS[part["operation"]])
+            msgspec.convert(part["arguments"], _PARTS[part["operation"]])
 
 
 def _check_answer(call: Call) -> None:
@@ -232,3 +296,4 @@ def _check_answer(call: Call) -> None:
         for name in ("levels", "shortages"):
             msgspec.convert(answer.get(name, ()), _LEVELS)
         msgspec.convert(answer.get("code", ""), str)
+        msgspec.convert(answer.get("reservations", ()), list[tuple[int, str, int, int]])

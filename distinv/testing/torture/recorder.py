@@ -17,12 +17,13 @@ from distinv.errors import (
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
+    QuantityExceeded,
     Rejected,
     StaleVersion,
     Unavailable,
 )
-from distinv.model import Item, Level, Location, Receipt
-from distinv.testing.torture.history import Answer, Arguments, Call
+from distinv.model import Count, Item, Level, Line, Location, Receipt
+from distinv.testing.torture.history import Answer, Arguments, Call, decoded
 
 _ABANDONED: Answer = {"outcome": "abandoned"}
 
@@ -155,25 +156,36 @@ def now_us() -> int:
 
 def _send(
     client: InventoryClient, operation: str, arguments: Arguments, timeout: float
-) -> Awaitable[Receipt | Item | Location]:
-    given = dict(arguments)
+) -> Awaitable[Receipt | Item | Location | Count]:
+    given = decoded(arguments)
     given |= {"timeout": timeout, "idempotency_key": given.pop("key", None)}
     if operation == "execute":
         given["ops"] = [
-            getattr(builders, part["operation"])(**part["arguments"])
+            getattr(builders, part["operation"])(**decoded(part["arguments"]))
             for part in given.pop("operations")
         ]
-    sent: Awaitable[Receipt | Item | Location] = getattr(client, operation)(**given)
+    sent: Awaitable[Receipt | Item | Location | Count] = getattr(client, operation)(**given)
     return sent
 
 
-def _done(value: Receipt | Item | Location) -> tuple[Answer, int | None]:
+def _done(value: Receipt | Item | Location | Count) -> tuple[Answer, int | None]:
+    if isinstance(value, Count):
+        return {"outcome": "accepted", "levels": [], "count": value.id}, value.version
     if not isinstance(value, Receipt):
         return {"outcome": "accepted", "levels": []}, value.version
     answer: Answer = {"outcome": "accepted", "levels": _rows(value.levels)}
+    if value.reservations:
+        answer["reservations"] = [
+            [row.id, row.state, _units(row.lines), _units(row.fulfilled)]
+            for row in value.reservations
+        ]
     if value.replayed:
         answer["replayed"] = True
     return answer, value.seq
+
+
+def _units(lines: tuple[Line, ...]) -> int:
+    return sum(line.quantity for line in lines)
 
 
 def _rows(levels: tuple[Level, ...]) -> list[list[Any]]:
@@ -188,7 +200,7 @@ def _failed(error: DistinvError) -> tuple[Answer, int | None]:
     if not isinstance(error, Rejected | NotFound | InvalidRequest):
         return {"outcome": "error", "code": error.code, "message": str(error)}, None
     answer: Answer = {"outcome": "refused", "code": error.code}
-    if isinstance(error, InsufficientStock) and error.shortages:
+    if isinstance(error, InsufficientStock | QuantityExceeded) and error.shortages:
         answer["shortages"] = [
             [row.sku, row.location, row.requested, row.available] for row in error.shortages
         ]

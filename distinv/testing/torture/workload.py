@@ -16,6 +16,7 @@ from attrs import define, field, frozen
 
 from distinv.client.client import InventoryClient
 from distinv.testing.torture.history import Arguments, Call
+from distinv.testing.torture.orders import Orders
 from distinv.testing.torture.recorder import NamedClient, Recorder
 
 SKUS = tuple(f"sku-{number}" for number in range(1, 13))
@@ -48,6 +49,8 @@ class Workload:
     seed: int
     settings: WorkloadSettings
     closing: bool = False
+    orders: Orders = field(factory=lambda: Orders(SKUS[3:5], LOCATIONS))
+    """Draws the orders and stocktakes, for one scarce and one plentiful SKU."""
     _settled: dict[str, None] = field(factory=dict)
     """Idempotency keys of the commands whose outcome is known. The final check skips these keys."""
     _references: int = 0
@@ -212,15 +215,19 @@ class _Caller:
 
     async def _command(self) -> None:
         random, recorder = self._random, self._workload.recorder
-        operation, arguments = self._draw()
+        is_order = random.random() < 0.3
+        operation, arguments = self._workload.orders.draw(random) if is_order else self._draw()
         arguments["reference"] = self._workload.next_reference()
+        if is_order:  # The ledger may not show such a command, so only a key tells its outcome.
+            arguments["key"] = f"order {arguments['reference']}"
         timeout = random.uniform(0.05, 1.0) if random.random() < 0.1 else _TIMEOUT_S
         cancel_after = random.uniform(0.0, 0.05) if random.random() < 0.01 else None
         call = await recorder.command(
             self._client, operation, arguments, timeout=timeout, cancel_after=cancel_after
         )
         self._learn(call)
-        if call.outcome == "unknown":
+        self._workload.orders.learn(call)
+        if call.outcome == "unknown" and not is_order:
             await self._resolve(str(call.answer["key"]))
 
     async def _resolve(self, key: str) -> None:

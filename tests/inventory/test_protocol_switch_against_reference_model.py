@@ -1,0 +1,43 @@
+"""Differential test of protocols 1 and 2, and of the data that they leave for protocol 3."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from inventory_kit import Log, outcome
+from reference_model_kit import LIMITS, Workload
+from sweeps import sweep
+
+from distinv.api.values import receipt_of, rejection_error
+from distinv.inventory.protocol.commands import Command
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.testing.reference.model import OPENING, build, plain
+from distinv.wire.batch import ClusterSettings
+from distinv.wire.shared_limits import encode_limits
+
+
+@pytest.mark.parametrize("first", sweep(range(0, 400, 20), default=2))
+def test_store_matches_reference_model_across_protocol_switches(first: int) -> None:
+    for seed in range(first, first + 20):
+        work, log = Workload(Random(seed)), Log(limits=LIMITS)
+        model, number = work.model, 0
+        log.set_voters()
+        session = log.open()
+        for protocol in (1, 2, 3):
+            model.state.protocol = protocol
+            if protocol > 1:
+                log.append(ClusterSettings(protocol, encode_limits(LIMITS)))
+            for _ in range(40):
+                operations = work.operations(1, 1, 2) if number else OPENING
+                call = build(operations)
+                if Command(call.operations).protocol > protocol:
+                    continue  # No server would append this command yet.
+                number += 1
+                log.now_us += work.draw.one(0, 0, 0, 1, 400) * 1_000_000
+                model.pass_time(log.now_us)
+                result = outcome(log.send(session, number, call))
+                is_accepted = isinstance(result, Accepted)
+                found = receipt_of(result, None) if is_accepted else rejection_error(result)
+                assert plain(found) == model.execute(operations).receipt, (seed, operations)
+        assert log.machine.problems() == [], seed

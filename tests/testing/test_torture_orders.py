@@ -1,0 +1,66 @@
+"""The checker replays the orders, returns and stocktakes that a campaign draws."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from random import Random
+
+import anyio
+import msgspec
+import pytest
+
+from distinv.errors import ConfigError
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing.torture.checker import check
+from distinv.testing.torture.history import Call, read_history, write_history
+from distinv.testing.torture.recorder import NamedClient, Recorder
+from distinv.testing.torture.workload import Workload, WorkloadSettings
+
+
+async def record() -> list[Call]:
+    recorder, random = Recorder(), Random(0)
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        workload = Workload(recorder, lambda _: cluster.client(), 0, WorkloadSettings(1, 1, 0))
+        await workload.open()
+        for _ in range(300):
+            operation, arguments = workload.orders.draw(random)
+            arguments["reference"] = workload.next_reference()
+            call = await recorder.command(
+                NamedClient("till", client), operation, arguments, timeout=9
+            )
+            workload.orders.learn(call)
+        await workload.audit()
+    return recorder.calls
+
+
+@pytest.fixture(scope="module")
+def history() -> list[Call]:
+    backend, options = jumping_clock("asyncio")
+    return anyio.run(record, backend=backend, backend_options=options)
+
+
+def test_history_with_orders_and_late_movements_is_valid(
+    history: list[Call], tmp_path: Path
+) -> None:
+    write_history(tmp_path / "history", history)
+    result = check(read_history(tmp_path / "history"))
+    assert result.problems == ()
+    kinds = {row[-1] for rows in result.evidence.ledger.rows.values() for row in rows}
+    assert kinds >= {"fulfill", "reverse", "apply_count", "already_counted"}
+
+
+def test_checker_detects_a_wrong_reservation(history: list[Call]) -> None:
+    calls = list(history)
+    at = next(at for at, call in enumerate(calls) if "reservations" in call.answer)
+    answer = calls[at].answer | {"reservations": [[1, "committed", 999, 0]]}
+    calls[at] = msgspec.structs.replace(calls[at], answer=answer)
+    (problem,) = check(calls).problems
+    assert "should have reported the reservations" in problem.text
+
+
+def test_history_with_a_reservation_that_can_expire_is_rejected(tmp_path: Path) -> None:
+    part = {"operation": "reserve", "arguments": {"lines": {"a": 1}, "commit": False}}
+    call = Call("till", 0, 1, "execute", {"operations": [part]}, {"outcome": "accepted"}, 1)
+    write_history(tmp_path / "history", [call])
+    with pytest.raises(ConfigError, match="must have commit=true"):
+        read_history(tmp_path / "history")
