@@ -15,6 +15,7 @@ from reference_model_kit import LIMITS, Workload
 from distinv.api import query_builders
 from distinv.api.watching import Watch
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.model import Change, Progress
 from distinv.testing.reference.model import Operation, ReferenceModel, build, plain
@@ -82,7 +83,7 @@ def test_same_log_gives_the_same_results(seeds: range) -> None:
         print("seed", seed)
         batches = draw_log(Random(seed))
         check_side_activities(batches)
-        check_waiting_clients(batches, timeless=seed % 11)
+        check_waiting_clients(batches, timeless=seed % 11, protocol=(1, 2, 3, 3)[seed % 4])
 
 
 def check_side_activities(batches: list[Batch]) -> None:
@@ -114,7 +115,7 @@ def check_side_activities(batches: list[Batch]) -> None:
     assert busy.problems() == log.machine.problems() == []
 
 
-def check_waiting_clients(batches: list[Batch], timeless: int) -> None:
+def check_waiting_clients(batches: list[Batch], timeless: int, protocol: int) -> None:
     """Compare a server that has a client waiting for every command with one that rarely does.
 
     Every key is used twice. The first entries may have time 0, as they do before any clock is
@@ -123,14 +124,18 @@ def check_waiting_clients(batches: list[Batch], timeless: int) -> None:
     log, quiet = Log(limits=LAZY), StateMachine(limits=FORGETFUL)
     log.now_us, number, again = 0, 0, b""
     log.set_voters()
+    if protocol > 1:
+        log.append(ClusterSettings(protocol, shared_limits(LAZY)))
     session = log.open()
     for at, (commands, seconds, then) in enumerate(batches):
         if at >= timeless:
             log.now_us = max(log.now_us, START_US) + seconds * 1_000_000
         sent = [again] if again else []
         for several, key in commands:
-            sent.append(build(several, key).encode())
-            again = sent[-1] if key else again
+            call = build(several, key)
+            if Command(call.operations).protocol <= protocol:  # No server appends the others.
+                sent.append(call.encode())
+                again = sent[-1] if key else again
         log.append(
             *[SessionCommand(session, each, 0, data) for each, data in enumerate(sent, number + 1)]
         )

@@ -119,11 +119,12 @@ def checked_locations(steps, store):
     if name == "reverse" and "location" not in arguments:
         return changed_locations(store.machine._tables.ledger.record(arguments["seq"]))
     if name in ("amend", "fulfill", "release"):
-        named = [line.location for line in getattr(operation_of(steps), "lines", ())]
-        return {
-            *named,
-            *(line.location for line in store.get_reservation(arguments["reservation"]).lines),
-        }
+        named = {line.location for line in getattr(operation_of(steps), "lines", ())}
+        if name == "amend" or not named or None in named:
+            named |= {
+                line.location for line in store.get_reservation(arguments["reservation"]).lines
+            }
+        return named
     if "locations" in arguments and not all(line.location for line in arguments["lines"]):
         return set(arguments["locations"])
     return set()

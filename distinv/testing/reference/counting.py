@@ -43,6 +43,8 @@ def count_moment(state: State) -> Moment:
 def is_counted(state: State, key: LevelKey, moment: Moment) -> bool:
     """Return whether an applied count has seen a movement."""
     counts = state.applied_counts.get(key, ())
+    if moment.is_variance:
+        return any(moment.seq < applied_seq for applied_seq, _ in counts)
     return moment != NOW and any(moment.precedes(count) for _, count in counts)
 
 
@@ -83,9 +85,14 @@ def add_count(state: State, key: LevelKey, moment: Moment) -> None:
 
 
 def withdraw_count(state: State, key: LevelKey, seq: int) -> None:
-    """Treat a level as never counted if the reversed command at `seq` was its last count."""
-    if key in state.applied_counts and state.applied_counts[key][-1][0] == seq:
-        del state.applied_counts[key]
+    """Fall back to the earlier counts if the reversed command at `seq` was a level's last count.
+
+    This works only once in a row. The earlier counts merge into one, and are withdrawn together.
+    """
+    counts = state.applied_counts.get(key, ())
+    if counts and counts[-1][0] == seq:
+        earlier = [each for each in counts if each[0] != seq]
+        state.applied_counts[key] = tuple((earlier[-1][0], moment) for _, moment in earlier)
 
 
 # --- lines of open stocktakes -----------------------------------------------------------------

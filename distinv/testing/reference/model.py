@@ -94,7 +94,7 @@ class ReferenceModel:
         """Apply the operations atomically. Every command gets a new seq, unless it is a retry."""
         payload = key and [_payload(*operation) for operation in operations]
         if key in self._keys and self._keys[key][0] == payload:
-            return self._replay(self._keys[key][2])
+            return self._replay(self._keys[key][2], operations[-1])
         state = self.state.copy()
         self.state.seq = state.seq = max(state.seq, state.last_ids.get("seq", 0)) + 1
         state.actor, effects = actor, state.effects
@@ -147,15 +147,17 @@ class ReferenceModel:
         if key is not None and len(self._keys) >= self.state.limits.keys_max:
             raise Rejection("too_many_keys")
 
-    def _replay(self, first: Result) -> Result:
+    def _replay(self, first: Result, last: Operation) -> Result:
         """Return the result for a retried command.
 
         A reservation or stocktake is returned as it is now, not as it was after the first attempt.
+        The exception is a partial shipment, whose version identifies it for `reverse`.
         """
         receipt = first.receipt | {"replayed": True}
         value = receipt if first.value is first.receipt else first.value
+        is_shipment = last[0] == "fulfill" and last[1].get("lines") is not None
         for table, row in first.subjects:
-            if row is first.value and "id" in row:
+            if row is first.value and "id" in row and not is_shipment:
                 value = getattr(self.state, table).get(row["id"], row)
         return Result(receipt, value, first.subjects)
 
@@ -309,8 +311,8 @@ def _payload(name: str, arguments: Row) -> Row:
     bound.apply_defaults()
     payload: Row = bound.arguments | about | {"note": None, "occurred_at": None, "late": None}
     if payload.get("lines") is not None:
-        # The location of a reversal is where the goods go, and no default for its lines.
-        location = "" if name == "reverse" else payload.pop("location", "")
+        has_default = name != "reverse" and payload.get("locations") is None
+        location = payload.pop("location", "") if has_default else ""
         payload["lines"] = sums(payload["lines"], location)
     return payload
 

@@ -66,7 +66,8 @@ def reverse(
         _check_unit(state, original, key[0])
         withdraw_count(state, key, seq)
     moments = None
-    if not _describe(state, original, is_elsewhere, has_lines=lines is not None):
+    is_in_parts = lines is not None or any(left[key] < abs(moved[key]) for key in moved)
+    if not _describe(state, original, is_elsewhere=is_elsewhere, is_in_parts=is_in_parts):
         moments = dict.fromkeys(deltas, NOW) if state.about["late"] == "apply" else _when(original)
     state.check_free(uncounted(state, negated(deltas), moments))
     state.effects.undone.append((seq, wanted))
@@ -128,14 +129,14 @@ def _check_unit(state: State, original: Effects, sku: str) -> None:
         raise Rejection("stale_version", current=state.items[sku]["version"])
 
 
-def _describe(state: State, original: Effects, is_elsewhere: bool, *, has_lines: bool) -> bool:
+def _describe(state: State, original: Effects, *, is_elsewhere: bool, is_in_parts: bool) -> bool:
     """Fill in the default reason and reference, and return whether goods really come back."""
     about, is_sale = state.about, _is_sale(original)
-    default = "returned" if is_sale and (has_lines or is_elsewhere) else "correction"
+    default = "returned" if is_sale and (is_in_parts or is_elsewhere) else "correction"
     about["reason"] = about["reason"] or default
     references = {each["reference"] for each in original.operations if each["kind"] in _SALES}
     if is_sale and len(references) == 1 and state.protocol >= ORDERS_SINCE:
         about["reference"] = about["reference"] or references.pop()
-    if about["reason"] in ("returned", "correction"):
-        return is_elsewhere or bool(about["reason"] == "returned")
-    return default == "returned"
+    if is_sale:
+        return is_elsewhere or bool(about["reason"] != "correction")
+    return bool(about["reason"] == "returned")

@@ -56,8 +56,7 @@ def allocate(
     """Return the units that an order takes from each level."""
     fixed, loose = split_lines(sums(lines, location if locations is None else ""))
     state.check_known(fixed)
-    is_plain = locations is None and not keep
-    state.check_sellable(key for key in fixed if not (is_plain and is_counted(state, key, moment)))
+    state.check_sellable(key for key in fixed if not is_counted(state, key, moment))
     for sku in loose:
         find(state.items, sku, "unknown_item")
     listed = [*dict.fromkeys(locations or ())]

@@ -50,9 +50,11 @@ class Moment(NamedTuple):
 
     seq: float = inf
     time_us: float = inf
+    is_variance: bool = False
+    """Whether this is when a stocktake was applied. It superseded the lines from before."""
 
     def precedes(self, other: Moment) -> bool:
-        return self.seq < other.seq or self.time_us < other.time_us
+        return self.is_variance or self.seq < other.seq or self.time_us < other.time_us
 
 
 class PastLevels(NamedTuple):

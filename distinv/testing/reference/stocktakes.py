@@ -6,11 +6,12 @@ from collections.abc import Sequence
 
 from distinv.model import MAIN, Line
 from distinv.testing.reference.counting import (
-    BEFORE_ALL,
     add_count,
     count_line,
     count_moment,
     expecting,
+    is_counted,
+    movement_moment,
     put_count,
     put_lines,
     revise_open_lines,
@@ -73,12 +74,15 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
         expected = level(state, sku, location)["on_hand"]
         if add and (found := matching(row["lines"], sku=sku)):
             _check_unit(state, count, sku)
+            if found[0]["superseded"]:
+                raise Rejection("rejected")
             new.append(found[0] | {at: found[0][at] + counted for at in ("counted", "variance")})
             continue
         unit, scale = state.unit(sku)
         state.counted_in[count, sku] = unit if state.protocol >= UNITS_SINCE else None, scale
         state.counted_at[count, sku] = count_moment(state)
-        new.append(count_line(sku, counted, expected))
+        is_outdated = is_counted(state, (sku, location), movement_moment(state))
+        new.append(count_line(sku, counted, expected) | {"superseded": is_outdated})
     put_lines(state, row, new)
     return new
 
@@ -129,8 +133,7 @@ def apply_count(state: State, count: int, on_shortage: str = "reject") -> None:
     put_count(state, row | {"state": "applied"}, matching(row["lines"], superseded=True))
     for key in variances:
         add_count(state, key, state.counted_at[count, key[0]])
-        # Earlier lines are superseded, so a correction precedes every line that remains.
-        state.effects.moments[key] = BEFORE_ALL
+        state.effects.moments[key] = Moment(state.seq, is_variance=True)
 
     def revise(key: LevelKey, line: Row, counted: Moment) -> Row:
         if key not in variances:
