@@ -67,7 +67,7 @@ def split_query(query: q.Query, count: int) -> Parts:
                     "`after` must be the `next` cursor of a previous page of this listing"
                 )
             return {number: replace(query, pins=(pin,)) for number, pin in enumerate(pins, 1)}
-        case q.CountsQuery():
+        case q.CountsQuery() | q.UncountedQuery():
             raise InvalidRequest(NO_STOCKTAKES)
     if query.routing is QueryRouting.REJECTED:
         raise InvalidRequest(
