@@ -213,6 +213,8 @@ def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[st
 def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
     """Replay the history, and compare the result with the stored tables."""
     replay = Replay.opened(database, state.horizon)
+    if state.indexed_after is not None:
+        replay.linked_after = state.indexed_after
     for found in replay.read(database, state.seq):
         if isinstance(found, str):
             yield found

@@ -94,6 +94,8 @@ class Replay:
     last_counts: MutableMapping[Key, LastCount] = Factory(dict)
     former_units: list[tuple[ItemRow, int]] = Factory(list)
     """Records each time an item was deleted or changed its unit or scale, as (old row, seq)."""
+    linked_after: int = LAST_SEQ
+    """The lines after this seq were written under protocol 3, so they have version links."""
 
     @classmethod
     def opened(cls, database: sqlite3.Connection, horizon: Horizon) -> Replay:
@@ -179,6 +181,9 @@ class Replay:
         for line in effect.lines:
             key = line.sku, line.location
             level = self.levels.setdefault(key, ReplayedLevel())
+            is_linked = line.previous_version or record.seq > self.linked_after
+            if is_linked and (line.previous_version or line.previous) != level.version:
+                yield f"a line of {_name(key)} does not link to the previous change"
             level.on_hand += line.delta
             level.version = record.seq
             moved += line.delta

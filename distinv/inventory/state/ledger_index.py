@@ -48,8 +48,8 @@ _RUN_ENTRIES = 1_024
 """A run of the reference index ends with the command that brings it to this size."""
 _SCREENED_AT_ONCE = 64
 """Maximum number of keys per SQL query. Each smaller power of two also has a cached statement."""
-_SAMPLE_BITS = 5
-"""One command in `2**_SAMPLE_BITS` is sampled. `verify` depends on this, so never change it."""
+_SAMPLE_GROUP = 32
+"""One of this many seqs is sampled. `verify` expects the same samples, so never change them."""
 
 _Packed: TypeAlias = bytes | bytearray
 
@@ -161,9 +161,10 @@ class ReferenceIndex(HashIndex):
 
     def add(self, text: str, seq: int) -> None:
         """Add an entry. Seqs must not decrease. Adding the same entry again has no effect."""
-        entry = _hash(text, self.HASH_BYTES) + seq.to_bytes(SEQ_BYTES)
+        suffix = seq.to_bytes(SEQ_BYTES)
+        entry = _hash(text, self.HASH_BYTES) + suffix
         shard = self._buffer[entry[0]]
-        if shard.endswith(entry[self.HASH_BYTES :]) and any(
+        if shard.endswith(suffix) and any(
             self._search(shard, entry[: self.HASH_BYTES], seq, seq, newest_first=True)
         ):
             return
@@ -411,8 +412,9 @@ class LedgerIndex:
         All commands that were added to the indexes must be in the ledger's tables by now.
         """
         self._rows += count
-        # A command can have many references, and the buffer must stay bounded then too.
-        added = max(self._rows, len(self.references.unlogged))
+        # A command can have many references, and the buffer must stay bounded then too. Allowing
+        # a second entry per row keeps the samples from making steps more frequent.
+        added = max(self._rows, len(self.references.unlogged) - self._rows)
         steps = min(added // max(1, step_rows), SHARDS)
         if not steps:
             return
@@ -463,11 +465,15 @@ def next_sampled(seq: int) -> int:
     A multiplicative hash picks one seq from each group of consecutive seqs. A fixed interval would
     miss the same levels forever if the workload is periodic.
     """
-    group = seq >> _SAMPLE_BITS
+    sampled = sampled_after(seq - _SAMPLE_GROUP)
+    return sampled if sampled >= seq else sampled_after(seq)
+
+
+def sampled_after(seq: int) -> int:
+    """Return the sampled seq of the group that follows the group of `seq`."""
+    group = seq // _SAMPLE_GROUP + 1
     # Squaring makes the picks of successive groups irregular.
-    offset = (group * group * 0x9E3779B97F4A7C15 & (1 << 64) - 1) >> 64 - _SAMPLE_BITS
-    sampled = (group << _SAMPLE_BITS) + offset
-    return sampled if sampled >= seq else next_sampled(group + 1 << _SAMPLE_BITS)
+    return group * _SAMPLE_GROUP + (group * group * 0x278DDE6D >> 25) % _SAMPLE_GROUP
 
 
 def sample_text(sku: str, location: str) -> str:

@@ -28,6 +28,7 @@ from distinv.inventory.state.ledger_index import (
     expiry_cutoff,
     next_sampled,
     sample_text,
+    sampled_after,
 )
 
 HistoryPosition: TypeAlias = tuple[int, int]
@@ -123,12 +124,13 @@ class LedgerTable:
 
     def _sample(self, seq: int, effects: list[tuple[Any, ...]]) -> None:
         assert self.index is not None
-        # The expected seq may have gone to a rejected command, or been skipped by a restore.
-        if seq == self._next_sampled or seq == next_sampled(seq):
+        if seq > self._next_sampled:  # That command was rejected, or a restore skipped its seq.
+            self._next_sampled = next_sampled(seq)
+        if seq == self._next_sampled:
+            self._next_sampled = sampled_after(seq)
             for effect in effects:
                 for line in effect[2]:
                     self.index.references.add(sample_text(line[0], line[1]), seq)
-        self._next_sampled = next_sampled(seq + 1)
 
     def add_expiry(self, seq: int, time_us: int, body: bytes) -> None:
         """Append a row of expiries that follow the last command, whose seq is `seq`."""

@@ -147,7 +147,7 @@ class Past:
 
     def _find(self, row: tuple[Any, ...]) -> LevelRow | Search:
         """Return the level at the position, or the state of the search if the budget is spent."""
-        key, (version, chain), seq = row[:2], row[5:], self._position[0]
+        key, (version, chain), seq = (row[0], row[1]), row[5:], self._position[0]
         if version < seq or not version:
             level = LevelRow(*row[:6])
             waiting = self._tables.backorders.units.get(key)

@@ -1,0 +1,99 @@
+"""Stock at a date across partitions."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import anyio
+import pytest
+from partitioned_shop import ORDER, SKUS, A, B, in_real_time, stocked
+
+from distinv import InvalidRequest, Line, PartitionedClient, UnknownLocation
+from distinv.config import Config, Limits
+
+pytestmark = pytest.mark.anyio
+
+FUTURE = datetime(2999, 1, 1, tzinfo=UTC)
+
+
+async def all_rows(listing: Any, after: Any = None, **options: Any) -> list[Any]:
+    rows: list[Any] = []
+    while True:
+        page = await listing(after=after, **options)
+        rows += page
+        if (after := page.next) is None:
+            return rows
+
+
+async def closing_time(shop: PartitionedClient) -> datetime:
+    """Return a time that follows all commands so far, and precedes all later ones."""
+    entries = await all_rows(shop.ledger)
+    await anyio.sleep(0.01)
+    return max(each.at for each in entries)
+
+
+@pytest.mark.parametrize("scan_rows", [20_000, 30])
+async def test_time_is_read_from_all_partitions(scan_rows: int) -> None:
+    async with stocked(config=Config(limits=Limits(page_scan_rows=scan_rows))) as (shop, _):
+        levels, entries = await all_rows(shop.list_levels), await all_rows(shop.ledger)
+        at = await closing_time(shop)
+        for _ in range(6):
+            await shop.receive(ORDER)
+        assert await all_rows(shop.list_levels, at=at, limit=3) == levels
+        assert [each async for each in shop.iter_levels(at=at)] == levels
+        assert await all_rows(shop.ledger, until=at) == entries
+        assert (await shop.level(A, at=at)).on_hand == 10
+
+
+async def test_cursor_pins_the_position_of_each_partition() -> None:
+    async with stocked() as (shop, _):
+        first = await shop.list_levels(at=FUTURE, limit=2)
+        await shop.receive(dict.fromkeys(SKUS, 1))
+        rest = await all_rows(shop.list_levels, first.next, at=FUTURE, limit=5)
+        assert [(each.sku, each.on_hand) for each in (*first, *rest)] == [(s, 10) for s in SKUS]
+        with pytest.raises(InvalidRequest, match="partitioned"):
+            await shop.partition(A).list_levels(at=FUTURE, after=first.next)
+        own = await shop.partition(A).list_levels(at=FUTURE, limit=1)
+        with pytest.raises(InvalidRequest, match="cursor"):
+            await shop.list_levels(at=FUTURE, after=own.next)
+
+
+async def test_seq_needs_a_single_sku(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        seq = (await shop.level(B)).version
+        await shop.ship({B: 1})
+        assert (await shop.level(B, at=seq)).on_hand == 10
+        assert [each.delta for each in await shop.ledger(sku=B, until=seq)] == [10]
+        for read in (
+            lambda: shop.list_levels(at=seq),
+            lambda: shop.ledger(until=seq),
+            lambda: shop.export(tmp_path / "stock.csv", at=seq),
+        ):
+            with pytest.raises(InvalidRequest, match=r"cannot be a seq.*pass a time"):
+                await read()
+
+
+async def test_deleted_location_is_listed_if_any_partition_had_stock_there() -> None:
+    async with stocked() as (shop, _):
+        await shop.put_location("fair")
+        await shop.receive([Line(B, 4, "fair")])
+        at = await closing_time(shop)
+        await shop.ship([Line(B, 4, "fair")])
+        await shop.delete_location("fair")
+        listed = await all_rows(shop.list_levels, location="fair", at=at)
+        assert [(each.sku, each.on_hand) for each in listed] == [(B, 4)]
+        with pytest.raises(UnknownLocation):
+            await shop.list_levels(location="typo", at=at)
+
+
+@in_real_time
+async def test_export_at_a_time_equals_the_export_of_that_time(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        then = await shop.export(tmp_path / "then.csv", for_excel=True)
+        at = await closing_time(shop)
+        await shop.ship(ORDER)
+        later = await shop.export(tmp_path / "later.csv", for_excel=True, at=at)
+        assert (later.rows, later.seq, later.digest) == (then.rows, then.seq, then.digest)
+        assert (tmp_path / "later.csv").read_bytes() == (tmp_path / "then.csv").read_bytes()
