@@ -90,3 +90,10 @@ def test_warehouse_may_ship_its_own_part_of_a_split_order(stocked: CheckedStore)
     for location, is_allowed in ("berlin", True), ("main", False), (None, False):
         command = Command(calls.fulfill(order, Line("MUG", 1, location)).operations)
         assert (stocked.machine.check_command_access(command, claims) == "") == is_allowed
+
+
+def test_late_shipment_of_a_backorder_leaves_a_consistent_ledger(stocked: CheckedStore) -> None:
+    order = stocked.backorder({"MUG": 2})
+    counted(stocked, 8)
+    stocked.fulfill(order, occurred_at=LONG_AGO)
+    assert (stocked.level("MUG").available, stocked.machine.problems()) == (8, [])

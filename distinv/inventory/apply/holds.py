@@ -214,7 +214,7 @@ def _ship(
     if row.reference and not about.reference:
         about = msgspec.structs.replace(about, reference=row.reference)
     shifts = _shifts(transaction, lines, -1, row.state, -1)
-    timing.record(Kind.FULFILL, about, shifts, _change(transaction, row, **fields))
+    timing.record(Kind.FULFILL, about, shifts, lambda: _change(transaction, row, **fields))
 
 
 def release(transaction: Transaction, row: ReservationRow, about: Metadata) -> None:

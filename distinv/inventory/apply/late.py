@@ -89,18 +89,26 @@ class Timing:
         return [change for change in changes if not self.is_counted(change[0])]
 
     def record(
-        self, kind: Kind, about: Metadata, shifts: Sequence[Shift], subject: Subject | None = None
+        self,
+        kind: Kind,
+        about: Metadata,
+        shifts: Sequence[Shift],
+        change: Callable[[], Subject | None] = lambda: None,
     ) -> None:
-        """Like `Transaction.record`, but with the corrections that late movements need."""
+        """Like `Transaction.record`, but with the corrections that late movements need.
+
+        `change` makes the operation's other changes and returns its subject. It runs after the
+        leading correction, whose lines must show the levels as they were before the operation.
+        """
         transaction, moment_of = self._transaction, self._moment_of
         if moment_of is None:
-            transaction.record(kind, about, shifts, subject)
+            transaction.record(kind, about, shifts, change())
             return
         moves = {cell: delta for cell, delta, _, _ in shifts if delta}
         counted = {cell: moves.pop(cell) for cell in list(moves) if self.is_counted(cell)}
         # This order keeps `on_hand` from falling below its final value.
         self._correct(about, [(cell, delta) for cell, delta in counted.items() if delta < 0])
-        transaction.record(kind, about, shifts, subject)
+        transaction.record(kind, about, shifts, change())
         self._correct(about, [(cell, delta) for cell, delta in counted.items() if delta > 0])
 
         def revise(cell: LevelCell, line: CountLineRow) -> CountLineRow:

@@ -82,9 +82,9 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
     for cell, delta in changes.items():
         check_overflow(transaction, cell, delta)
     is_whole = all(wanted.get(key, 0) == quantity for key, quantity in left.items())
-    subject = _remember(transaction, record.seq, None if is_whole else added(done, wanted))
+    total = None if is_whole else added(done, wanted)
     shifts = [(cell, delta, 0, 0) for cell, delta in changes.items()]
-    timing.record(operation.kind, about, shifts, subject)
+    timing.record(operation.kind, about, shifts, lambda: _remember(transaction, record.seq, total))
 
 
 def _classify(record: Record, operation: ReverseLines, has_parts: bool) -> tuple[Metadata, bool]:

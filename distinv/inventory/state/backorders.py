@@ -19,13 +19,15 @@ _ALL = 1 << 64
 
 
 class Backorders:
-    __slots__ = ("_changed", "_queues", "touched", "units")
+    __slots__ = ("_changed", "_queues", "_unsorted", "touched", "units")
 
     def __init__(self, reservations: Iterable[ReservationRow]) -> None:
         self.units: dict[tuple[str, str], int] = {}
         """Total waiting units by (sku, location). Levels without any are omitted."""
         self._queues: dict[tuple[str, str], dict[int, int]] = {}
-        """For each such level, the quantities by reservation id, in ascending order of ids."""
+        """For each such level, the quantities by reservation id."""
+        self._unsorted: set[tuple[str, str]] = set()
+        """Levels whose queues may not be in the order of their ids. They are sorted on demand."""
         self.touched: dict[LevelCell, int] = {}
         """The levels that the current command has touched, with their former `_first_short`."""
         self._changed: set[int] = set()
@@ -52,10 +54,10 @@ class Backorders:
             del self._queues[key], self.units[key]
         elif not quantity:
             del queue[number]
-        elif number in queue or number > next(reversed(queue), 0):
-            queue[number] = quantity
         else:
-            self._queues[key] = dict(sorted([*queue.items(), (number, quantity)]))
+            if number not in queue and number < next(reversed(queue), 0):
+                self._unsorted.add(key)
+            queue[number] = quantity
 
     def forget_touched(self) -> None:
         self.touched, self._changed = {}, set()
@@ -84,6 +86,10 @@ class Backorders:
         """Return the id of the oldest reservation that the level's free units do not cover."""
         if cell.free >= cell.waiting:
             return _ALL
-        queue = self._queues[cell.item.sku, cell.location.name]
+        key = cell.item.sku, cell.location.name
+        if key in self._unsorted:
+            self._unsorted.remove(key)
+            self._queues[key] = dict(sorted(self._queues[key].items()))
+        queue = self._queues[key]
         covered = len(list(takewhile(cell.free.__ge__, accumulate(queue.values()))))
         return next(islice(queue, covered, None))
