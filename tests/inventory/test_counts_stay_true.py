@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime, timedelta
 
 import pytest
@@ -16,6 +17,7 @@ from distinv import (
     Line,
     NotFound,
     Receipt,
+    Reservation,
     calls,
 )
 from distinv.model import datetime_of
@@ -174,8 +176,13 @@ def test_late_transfer_moves_only_the_end_that_was_not_counted(shop: CheckedStor
     assert (on_hand(shop), on_hand(shop, "A", "back")) == (6, 4)
 
 
-def test_late_shipment_ends_its_reservation_without_moving_stock(shop: CheckedStore) -> None:
-    order = shop.reserve({"A": 3}, commit=True)
+@pytest.mark.parametrize("place", [calls.reserve, calls.backorder])
+def test_late_shipment_ends_its_reservation_without_moving_stock(
+    shop: CheckedStore, place: Callable[..., calls.Call[Reservation]]
+) -> None:
+    (order,) = shop.execute([place({"A": 3})]).reservations
+    if order.state == "held":
+        shop.commit(order)
     shipped = an_hour_ago(shop)
     counted(shop, A=7)
     assert shop.fulfill(order, occurred_at=shipped).state == "fulfilled"
