@@ -66,7 +66,7 @@ class Orders:
             name = random.choice(("reserve", "reserve", "ship", "backorder"))
             if name == "backorder":
                 return name, {"lines": lines, "at_most": 10}
-            order = {"lines": lines, "locations": random.sample(self.locations, 2)}
+            order: Arguments = {"lines": lines, "locations": random.sample(self.locations, 2)}
             order |= {"keep": random.randrange(2), "split": random.random() < 0.8}
             return name, order | ({"commit": True} if name == "reserve" else {})
         arguments: Arguments = {"reservation": random.choice([*self._reservations])}
