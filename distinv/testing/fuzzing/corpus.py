@@ -14,17 +14,21 @@ from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
 from distinv.entry import Voter, VoterSet, encode_voters
-from distinv.errors import BadDatagram
-from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight_network
+from distinv.errors import BadDatagram, InvalidRequest
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol.commands import decode_command_untrusted
+from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight, tight_network
 from distinv.testing.reference.archiving import archive_call
 from distinv.testing.reference.model import Operation, ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.virtual_hosts import Client
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire import messages
+from distinv.wire.batch import ClusterSettings, LogCommand
 from distinv.wire.codec import decode_untrusted
 from distinv.wire.frame import (
     HEADER_BYTES,
+    PROTOCOL_VERSIONS,
     Data,
     Unordered,
     parse_chunks_untrusted,
@@ -32,6 +36,7 @@ from distinv.wire.frame import (
 )
 from distinv.wire.keyring import seal_for
 from distinv.wire.seal import Seal
+from distinv.wire.shared_limits import encode_limits
 from distinv.wire.stream import StreamReader
 
 PER_KIND_MAX = 60
@@ -118,6 +123,8 @@ _INITIAL_STEPS: tuple[Operation, ...] = (
     ("receive", {"lines": {"apple": 7, "bolt": 3}, "reference": "PO-1", "note": "first"}),
     ("set_thresholds", {"sku": "apple", "reorder_point": 50}),
     ("reserve", {"lines": {"apple": 2, "bolt": 1}, "ttl": 0.2, "reference": "cart-1"}),
+    ("receive", {"lines": {"bolt": 1}}),
+    ("reverse", {"seq": 7}),
 )
 """Fixed commands that run before the random commands.
 
@@ -157,6 +164,26 @@ def work() -> list[Call[Any]]:
         calls.backorder({"apple": 1}, location="attic", at_most=5),
         *(calls.receive({"apple": 1}) for _ in range(10)),
     ]
+
+
+def protocol_for(seed: int) -> int:
+    """Return the protocol version of a fuzzed store, which is usually the newest."""
+    return 1 if seed % 4 == 3 else PROTOCOL_VERSIONS[1]
+
+
+def switch_to(protocol: int) -> list[LogCommand]:
+    """Return the commands that switch a new store to a protocol version."""
+    limits = encode_limits(tight().limits, protocol)
+    return [ClusterSettings(protocol, limits)] if protocol > 1 else []
+
+
+def is_premature(command: bytes, machine: StateMachine) -> bool:
+    """Return whether a command needs a newer protocol, so that no server would append it yet."""
+    try:
+        needed = decode_command_untrusted(command, machine.limits).protocol
+    except InvalidRequest:
+        return False
+    return needed > machine._execution.protocol
 
 
 def _kind(operation: Operation) -> type:

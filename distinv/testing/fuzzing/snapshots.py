@@ -39,7 +39,13 @@ from distinv.inventory.database.snapshot import DIGEST_BYTES, Snapshot, verify_s
 from distinv.inventory.protocol.outcomes import ReservationRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
-from distinv.testing.fuzzing.corpus import sample_queries, work
+from distinv.testing.fuzzing.corpus import (
+    is_premature,
+    protocol_for,
+    sample_queries,
+    switch_to,
+    work,
+)
 from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.mutation import Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
@@ -58,9 +64,13 @@ is ten times slower.
 _COUNTED = {
     **{f"{name}s": name for name in ("item", "location", "level", "key", "session")},
     **{name: name for name in ("reservations", "counts", "thresholds", "reversals")},
+    **{name: name for name in ("last_counts", "partial_reversals")},
 }
 """The tables covered by the state digest, and the label of each in the digest."""
-_PACKED = ("ledger", "expiries", "sessions", "reservations", "reservations", "counts")
+_PACKED = (
+    *("ledger", "ledger_blocks", "expiries", "sessions"),
+    *("reservations", "reservations", "counts", "partial_reversals"),
+)
 
 
 def machine_of(voter: NodeId, cluster_id: int) -> StateMachine:
@@ -90,9 +100,10 @@ def fabricated_snapshot(cluster_id: int, voter: NodeId) -> Snapshot:
 
 
 @cache
-def sample_store() -> bytes:
+def sample_store(protocol: int = 1) -> bytes:
     """Return the file contents of a store that has run the sample workload."""
     machine = machine_of(NodeId(1), 7)
+    _apply(machine, EntryKind.COMMANDS, encode_batch(switch_to(protocol)))
     _work(machine)
     made = machine.snapshot_writer(Path())()
     machine.close()
@@ -103,9 +114,12 @@ def _work(machine: StateMachine) -> None:
     """Run every sample command and query in a new session."""
     session = session_id(machine.position.index + 1, 0)
     _apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(session, "fuzz")]))
+    encoded = [call.encode() for call in work()]
     commands = [
-        SessionCommand(session, number, number - 5, call.encode())
-        for number, call in enumerate(work(), 1)
+        SessionCommand(session, number, number - 5, data)
+        for number, data in enumerate(
+            [each for each in encoded if not is_premature(each, machine)], 1
+        )
     ]
     for first in range(0, len(commands), 10):
         _apply(machine, EntryKind.COMMANDS, encode_batch([*commands[first : first + 10]]))
@@ -157,9 +171,14 @@ def _corrupt(database: sqlite3.Connection, random: Random, mutator: Mutator) -> 
             pass  # Leave the levels inconsistent with the reservations.
 
 
+def _tables(database: sqlite3.Connection) -> list[str]:
+    return [
+        name for (name,) in database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
+    ]
+
+
 def _change(database: sqlite3.Connection, random: Random) -> None:
-    names = database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
-    (table,) = random.choice(names.fetchall())
+    table = random.choice(_tables(database))
     columns = [row[1] for row in database.execute(f"PRAGMA table_info({table})")]
     column, value = random.choice(columns), random.choice(list(_values(random)))
     where = "1"
@@ -176,7 +195,7 @@ def _change(database: sqlite3.Connection, random: Random) -> None:
 
 def _change_inside(database: sqlite3.Connection, random: Random, mutator: Mutator) -> None:
     """Mutate the MessagePack `body` column, which holds most of the data of some tables."""
-    table = random.choice(_PACKED)
+    table = random.choice([name for name in _PACKED if name in _tables(database)])
     bodies = [body for (body,) in database.execute(f"SELECT body FROM {table}")]
     if bodies:
         body = random.choice(bodies)
@@ -188,7 +207,7 @@ def _change_inside(database: sqlite3.Connection, random: Random, mutator: Mutato
 def _recompute_reserved(database: sqlite3.Connection) -> None:
     """Recompute the reserved and committed quantities from the reservations."""
     sums: dict[tuple[str, str], list[int]] = {}
-    for (body,) in database.execute("SELECT body FROM reservations WHERE state < 3"):
+    for (body,) in database.execute("SELECT body FROM reservations WHERE state IN (1, 2)"):
         row = msgspec.msgpack.decode(body, type=ReservationRow)
         for sku, location, quantity in row.lines:
             sums.setdefault((sku, location), [0, 0])[row.state - 1] += quantity
@@ -206,6 +225,7 @@ def _recompute_state(database: sqlite3.Connection, others: dict[str, Any]) -> No
     total = sum(
         contribution(label, *row)
         for table, label in _COUNTED.items()
+        if table in _tables(database)
         for row in database.execute(f"SELECT * FROM {table}")
     )
     (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
@@ -262,16 +282,17 @@ class _Snapshots(Fuzz):
 
     def __init__(self, seed: int) -> None:
         self._random = Random(f"copies {seed}")
-        self._mutator = Mutator(self._random, [sample_store()])
+        self._sample = sample_store(protocol_for(seed))
+        self._mutator = Mutator(self._random, [self._sample])
         self._limits = tight().limits
         self._fed = 0
 
     def generate(self) -> bytes:
         if self._random.random() < 0.3:
-            return self._mutator.mutate_bytes(sample_store())
+            return self._mutator.mutate_bytes(self._sample)
         random = self._random
         corrupt = partial(_corrupt, random=random, mutator=self._mutator)
-        return forged(sample_store(), corrupt, **_invalid_state_fields(random))
+        return forged(self._sample, corrupt, **_invalid_state_fields(random))
 
     def feed(self, data: bytes) -> str:
         head = head_of(data)

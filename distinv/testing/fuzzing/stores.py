@@ -24,7 +24,14 @@ from distinv.inventory.protocol.commands import (
     is_from_later_release,
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.testing.fuzzing.corpus import captured, voter_payloads, work
+from distinv.testing.fuzzing.corpus import (
+    captured,
+    is_premature,
+    protocol_for,
+    switch_to,
+    voter_payloads,
+    work,
+)
 from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.testing.virtual_network import EPOCH_US
@@ -52,6 +59,7 @@ class Store:
         self.machine = StateMachine(":memory:", self.limits)
         self._applied = 0
         self._open_session()
+        self.apply_batch(encode_batch(switch_to(protocol_for(seed))))
         for call in work():
             self.command(call.encode())
 
@@ -71,6 +79,8 @@ class Store:
 
     def command(self, data: bytes) -> None:
         """Apply `data` as the next command of the session."""
+        if is_premature(data, self.machine):
+            return
         applied = self._next(data)
         if applied.kind == "expired":  # The session was idle for a day.
             self._open_session()
@@ -139,7 +149,8 @@ class _Entries(Decoding):
     """Fuzzes the state machine with the payloads of committed log entries.
 
     A payload that is not a valid batch is treated as containing no commands. The fuzzer skips
-    batches from a later release, because a server is meant to stop on them (`UpgradeNeeded`).
+    batches from a later release, because a server is meant to stop on them (`UpgradeNeeded`). It
+    also skips commands that the store's protocol does not have yet, which no server appends.
     """
 
     def __init__(self, seed: int) -> None:
@@ -148,7 +159,7 @@ class _Entries(Decoding):
         super().__init__(seed, examples, self._apply, ())
 
     def _apply(self, data: bytes) -> None:
-        if not _is_batch_of_later_release(data):
+        if not _is_batch_of_later_release(data, self.store.machine):
             self.store.apply_batch(data)
 
     def check(self) -> None:
@@ -158,7 +169,7 @@ class _Entries(Decoding):
         return self.store.sizes()
 
 
-def _is_batch_of_later_release(data: bytes) -> bool:
+def _is_batch_of_later_release(data: bytes, machine: StateMachine) -> bool:
     try:
         batch = decode_batch(data)
     except msgspec.ValidationError:
@@ -171,7 +182,10 @@ def _is_batch_of_later_release(data: bytes) -> bool:
     ):
         return True
     commands = [each.command for each in batch if isinstance(each, SessionCommand)]
-    return any(command and is_from_later_release(command) for command in commands)
+    return any(
+        command and (is_from_later_release(command) or is_premature(command, machine))
+        for command in commands
+    )
 
 
 def _batches(seed: int) -> list[bytes]:
