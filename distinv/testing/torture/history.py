@@ -192,7 +192,8 @@ class _Part(msgspec.Struct):
 
     def __post_init__(self) -> None:
         if self.operation not in _PARTS:
-            raise ValueError(f"the operation must be one of {', '.join(_PARTS)}")
+            known = ", ".join(_PARTS)
+            raise ValueError(f"unknown operation {self.operation!r}; expected one of {known}")
 
 
 class _Execute(_Named):
