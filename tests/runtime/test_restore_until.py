@@ -19,7 +19,7 @@ from distinv import ConfigError, DistinvError, InventoryStore, UnknownReservatio
 from distinv._util.progress import reporting_to
 from distinv.entry import Ballot, EntryKind, make_entry
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.commands import Archive, Command
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import datetime_of
@@ -93,6 +93,8 @@ def test_result_equals_the_store_just_before_that_command(seed: int, tmp_path: P
         key = random.choice([None, f"key-{step}", f"key-{step % 7}"])
         with suppress(DistinvError):
             call = build(operations)
+            if Command(call.operations).protocol > (first if step < 75 else last):
+                continue  # A leader would not accept this command yet.
             model.execute(operations, key)
             server.send(call, key=key)
     end = server.machine.seq
