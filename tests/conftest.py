@@ -7,6 +7,7 @@ import os
 import sys
 import tempfile
 from collections.abc import Generator
+from random import Random
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -66,6 +67,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="overwrite the expected transcripts in tests/transcripts with the current output",
     )
+    parser.addoption(
+        "--sample", metavar="SEED", help="run only a quarter of the tests, chosen by this seed"
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if (seed := config.getoption("--sample")) is not None:
+        items[:] = [item for item in items if Random(seed + item.nodeid).random() < 0.25]
 
 
 @pytest.hookimpl(optionalhook=True, wrapper=True)
