@@ -12,7 +12,7 @@ from distinv.inventory.database.schema import StoreState
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_index import HashIndex, LedgerIndex, key_use, references_of
+from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
 
 
 def index_problems(
@@ -31,14 +31,10 @@ def index_problems(
     expired_us = max(state.keys_expired_us, state.time_us - limits.keys_kept_us)
     for record in tracked_records("checking the indexes", database, indexed_after + 1):
         use, seq = key_use(record), record.seq
-        if use is not None and record.time_us > expired_us and not _has(index.keys, use.key, seq):
+        if use is not None and record.time_us > expired_us and not index.keys.has(use.key, seq):
             yield f"key {use.key!r} of seq {seq} is missing from the key index"
-        if not all(_has(index.references, each, seq) for each in references_of(record)):
+        if not all(index.references.has(each, seq) for each in references_of(record)):
             yield f"seq {seq} is missing from the reference index"
-
-
-def _has(index: HashIndex, text: str, seq: int) -> bool:
-    return seq in index.newest_first(text, seq, seq)
 
 
 def _key_table_problems(

@@ -88,6 +88,16 @@ class HashIndex:
         for packed in chain(self._stored(digest, first, last, "ASC"), [self._buffered(digest)]):
             yield from self._search(packed, digest, first, last, newest_first=False)
 
+    def has(self, text: str, seq: int) -> bool:
+        """Return whether the index has this entry. This is faster than a search."""
+        digest = _hash(text, self.HASH_BYTES)
+        entry = digest + seq.to_bytes(SEQ_BYTES)
+        return entry in self._with_seq(digest, seq) or entry in self._buffered(digest)
+
+    def _with_seq(self, digest: bytes, seq: int) -> bytes:
+        """Return the table's packed entries among which this entry must be."""
+        return b"".join(self._stored(digest, seq, seq, "ASC"))
+
     def _buffered(self, digest: bytes) -> _Packed:
         return self._buffer[int.from_bytes(digest) >> 8 * self.HASH_BYTES - self._BUFFER_BITS]
 
@@ -189,6 +199,14 @@ class ReferenceIndex(HashIndex):
         for (packed,) in rows:
             self.bytes_read += len(packed)
             yield packed
+
+    def _with_seq(self, digest: bytes, seq: int) -> bytes:
+        row = self._database.execute(
+            "SELECT entries FROM reference_index WHERE shard = ? AND last >= ?"
+            " ORDER BY last LIMIT 1",
+            (digest[0], seq),
+        ).fetchone()
+        return b"" if row is None else bytes(row[0])
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the table."""
