@@ -8,5 +8,11 @@ if TYPE_CHECKING:
     from distinv.api.calls import *  # noqa: F403
 
 deprecated_aliases(
-    __name__, moved_to=["distinv.calls", "distinv.api.calls", "distinv.api.builders.stock"]
+    __name__,
+    moved_to=[
+        "distinv.calls",
+        "distinv.api.calls",
+        "distinv.api.builders.stock",
+        "distinv.api.builders.base",
+    ],
 )
