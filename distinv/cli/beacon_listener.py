@@ -12,6 +12,7 @@ from random import Random
 import anyio
 from attrs import define, evolve, field, frozen
 
+from distinv._util.blame import blaming
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv.config import Config, Network
@@ -21,7 +22,6 @@ from distinv.discovery.guarded import GuardedDiscovery
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram, ConfigError, PluginError
 from distinv.plugins.manager import Plugins
-from distinv.runtime.resources import blaming
 from distinv.transport.addresses import choose_binding
 from distinv.transport.api import Address, Datagram, TransportContext
 from distinv.transport.resolve import NameNotFound, resolve

@@ -51,6 +51,7 @@ from distinv.errors import (
 )
 from distinv.transport.addresses import choose_binding, parse_addresses
 from distinv.transport.api import Address, TransportContext, TransportFactory
+from distinv.transport.hosting import open_transport
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.events import Notice
 from distinv.wire.keyring import seal_for
@@ -96,7 +97,7 @@ class InventoryClient(AsyncInventory):
             credential is used.
         timeout: Default timeout of a call, in seconds. It is 10 unless `config` changes it.
         discovery: Name of a discovery plugin ("NAME" or "NAME:ARGUMENT"), or a factory.
-        transport: Name of a transport plugin, or a factory.
+        transport: Name of a transport plugin ("NAME" or "NAME:ARGUMENT"), or a factory.
         config: Timeouts, limits and network settings.
         insecure: Allow connections to other machines without a key.
         seed: Seed that makes random choices reproducible. Ids and sessions stay random.
@@ -158,6 +159,7 @@ class InventoryClient(AsyncInventory):
 
         Raises:
             ConfigError: An address cannot be bound, or the client has already been opened.
+            PluginError: The transport plugin failed to start.
         """
         if self._backend.driver is not None:
             raise ConfigError("an InventoryClient can be entered only once; create a new one")
@@ -229,8 +231,8 @@ class InventoryClient(AsyncInventory):
             insecure=self._insecure,
             servers=self._servers,
         )
-        transport = await self._transport(TransportContext(binding.network, server=False))
-        stack.push_async_callback(_close_shielded, transport)
+        wanted = TransportContext(binding.network, server=False, cluster_name=self._cluster_name)
+        transport = await open_transport(self._transport, wanted, stack)
         found = await self._discovery(
             DiscoveryContext(
                 network=binding.network,

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from distinv.multicast.api import MulticastFactory
     from distinv.sharedlog.api import LogContext, LogFactory, SharedLog
     from distinv.storage.api import StorageFactory
-    from distinv.transport.api import TransportFactory
+    from distinv.transport.api import Transport, TransportContext, TransportFactory
 
 
 @hookimpl
@@ -58,9 +58,8 @@ def distinv_discoveries() -> Mapping[str, DiscoveryFactory]:
 @hookimpl
 def distinv_transports() -> Mapping[str, TransportFactory]:
     from distinv.transport.faulty import faulty
-    from distinv.transport.udp import open_udp
 
-    return {"udp": open_udp, "faulty": faulty(open_udp)}
+    return {"udp": _open_udp, "faulty": faulty(_open_udp)}
 
 
 @hookimpl
@@ -77,6 +76,17 @@ def distinv_storages() -> Mapping[str, StorageFactory]:
 def distinv_logs() -> Mapping[str, LogFactory]:
     postgresql = partial(_open_log, "postgresql")
     return {"postgresql": postgresql, "postgres": postgresql, "nats": partial(_open_log, "nats")}
+
+
+async def _open_udp(context: TransportContext) -> Transport:
+    """Open UDP by name. `open_udp` itself ignores the argument, which may be a wrapper's."""
+    from distinv.transport.udp import open_udp
+
+    if context.argument:
+        raise ConfigError(
+            "the udp and faulty transports take no argument: remove the colon and the text after it"
+        )
+    return await open_udp(context)
 
 
 async def _open_log(extra: str, context: LogContext) -> SharedLog:

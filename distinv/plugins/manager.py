@@ -23,7 +23,7 @@ from distinv.plugins import builtin, hookspecs
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
-    from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
+    from distinv.discovery.api import DiscoveryFactory
     from distinv.election.api import ElectionFactory
     from distinv.multicast.api import MulticastFactory
     from distinv.plugins.observer import ObserverFactory
@@ -115,19 +115,14 @@ class Plugins:
 
         In a name of the form `NAME:ARGUMENT`, the text after the colon becomes `context.argument`.
         """
-        if not isinstance(choice, str) or ":" not in choice:
-            return self._choose("discovery", choice)
-        name, _, argument = choice.partition(":")
-        factory: DiscoveryFactory = self._choose("discovery", name)
-
-        async def open_with_argument(context: DiscoveryContext) -> Discovery:
-            return await factory(evolve(context, argument=argument))
-
-        return open_with_argument
+        return self._choose_with_argument("discovery", choice)
 
     def transport(self, choice: str | TransportFactory) -> TransportFactory:
-        """Return the transport factory with this name, or `choice` itself if it is a factory."""
-        return self._choose("transport", choice)
+        """Return the transport factory with this name, or `choice` itself if it is a factory.
+
+        In a name of the form `NAME:ARGUMENT`, the text after the colon becomes `context.argument`.
+        """
+        return self._choose_with_argument("transport", choice)
 
     def storage(self, choice: str | StorageFactory) -> StorageFactory:
         """Return the storage factory with this name, or `choice` itself if it is a factory."""
@@ -173,6 +168,17 @@ class Plugins:
             choices = ", ".join(sorted(found))
             raise PluginError(f"unknown {kind} {choice!r}; choose one of: {choices}")
         return cast("_Factory", found[choice][0])
+
+    def _choose_with_argument(self, kind: str, choice: str | _Factory) -> _Factory:
+        if not isinstance(choice, str) or ":" not in choice:
+            return self._choose(kind, choice)
+        name, _, argument = choice.partition(":")
+        factory: Any = self._choose(kind, name)
+
+        async def open_with_argument(context: Any) -> Any:
+            return await factory(evolve(context, argument=argument))
+
+        return cast("_Factory", open_with_argument)
 
     def _register(self, plugin: object, origin: Origin) -> None:
         if self._manager.is_registered(plugin):

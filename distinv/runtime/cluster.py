@@ -93,7 +93,7 @@ class Cluster:
             discovery: Name or factory of the discovery plugin. Pass an argument to the plugin as
                 "NAME:ARGUMENT". Defaults to "static" if `servers` is given, and to "beacon"
                 otherwise.
-            transport: Name or factory of the transport plugin.
+            transport: Name or factory of the transport plugin. It also accepts "NAME:ARGUMENT".
             storage: Name or factory of the storage plugin.
             key: The cluster key, as 32 bytes or the path of a key file. Defaults to the file named
                 by the DISTINV_KEY environment variable. Without a key, the server listens only on

@@ -6,19 +6,18 @@ opened again, uninitialized.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
 import anyio.to_thread
 from attrs import define, frozen
 
+from distinv._util.blame import blaming
 from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory
 from distinv.entry import EntryKind, decode_voters
-from distinv.errors import ConfigError, DistinvError, PluginError, StorageError
+from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
@@ -257,15 +256,3 @@ def _open_store(plan: Plan, *, in_memory: bool) -> StateMachine:
     except OSError as error:
         raise disk_failure(plan.data_dir, error) from error
     return StateMachine(str(plan.data_dir / STORE_FILE), plan.config.limits)
-
-
-@contextmanager
-def blaming(kind: str) -> Iterator[None]:
-    """Convert an unexpected exception from a plugin into a one-line PluginError."""
-    try:
-        yield
-    except DistinvError:
-        raise
-    except Exception as error:
-        text = " ".join(f"{type(error).__name__}: {error}".split())
-        raise PluginError(f"the {kind} plugin failed to start: {text}") from error

@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack
 import anyio
 from attrs import define, frozen
 
+from distinv._util.blame import blaming
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv.discovery.api import Discovery, DiscoveryContext
@@ -25,7 +26,7 @@ from distinv.runtime.driver import Driver
 from distinv.runtime.identity_check import run_identity_check
 from distinv.runtime.instrumentation import Measurements
 from distinv.runtime.ownership import inherit_owner
-from distinv.runtime.resources import Plan, Resources, archive_and_reopen, blaming, open_resources
+from distinv.runtime.resources import Plan, Resources, archive_and_reopen, open_resources
 from distinv.server.cluster_keys import make_endpoint
 from distinv.server.dissolving import ResetReason
 from distinv.server.engine import Engine
@@ -41,6 +42,7 @@ from distinv.transport.api import (
     Transport,
     TransportContext,
 )
+from distinv.transport.hosting import open_transport
 from distinv.transport.interfaces import ipv4_interfaces
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring
@@ -131,9 +133,8 @@ class _Holder:
 async def _open_network(
     plan: Plan, binding: Binding, stack: AsyncExitStack
 ) -> tuple[Transport, Discovery]:
-    with blaming("transport"):
-        transport = await plan.transport(TransportContext(binding.network, server=True))
-    stack.push_async_callback(_close_shielded, transport)
+    wanted = TransportContext(binding.network, server=True, cluster_name=plan.settings.cluster_name)
+    transport = await open_transport(plan.transport, wanted, stack)
     context = DiscoveryContext(
         network=binding.network,
         servers=plan.servers,
@@ -192,7 +193,7 @@ def _join_group(plan: Plan, transport: Transport) -> GroupListener | None:
         return None
 
 
-async def _close_shielded(resource: Transport | Discovery | SharedLog) -> None:
+async def _close_shielded(resource: Discovery | SharedLog) -> None:
     with anyio.CancelScope(shield=True):
         await resource.aclose()
 

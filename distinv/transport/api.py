@@ -8,11 +8,14 @@ counted.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Protocol, TypeAlias, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, TypeAlias, runtime_checkable
 
 from attrs import frozen
 
 from distinv.config import Network
+
+if TYPE_CHECKING:
+    from anyio.abc import TaskGroup
 
 Address: TypeAlias = tuple[str, int]
 Datagram: TypeAlias = tuple[bytes, Address]
@@ -84,6 +87,15 @@ class TransportContext:
 
     network: Network
     server: bool
+    argument: str = ""
+    """The text after the colon in `--transport NAME:ARGUMENT`."""
+    cluster_name: str = ""
+    tasks: TaskGroup | None = None
+    """Task group for the transport's background tasks, which are cancelled after `aclose` returns.
+
+    An exception in a task fails the transport. Servers, clients and the conformance suites always
+    set this field.
+    """
 
 
 class TransportFactory(Protocol):

@@ -16,6 +16,7 @@ from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
 from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, LoopSuite
 from distinv.testing.ports import free_port
 from distinv.transport.api import Datagram, Transport, TransportContext, TransportFactory
+from distinv.transport.hosting import open_transport
 from distinv.transport.udp import open_udp
 
 ANNOUNCEMENT_BYTES = 1_000
@@ -179,8 +180,7 @@ class DiscoverySuite(LoopSuite):
             transports = []
             for number in range(servers + clients):
                 context = TransportContext(network, server=number < servers)
-                transports.append(await self.transport(context))
-                stack.push_async_callback(_close, transports[-1])
+                transports.append(await open_transport(self.transport, context, stack))
             known = tuple(transport.address for transport in transports[:servers])
             parties = []
             for number, transport in enumerate(transports):
@@ -214,7 +214,7 @@ class DiscoverySuite(LoopSuite):
         return Network(port=0, beacon_port=free_port())
 
 
-async def _close(resource: Transport | Discovery) -> None:
+async def _close(resource: Discovery) -> None:
     with anyio.CancelScope(shield=True):
         await resource.aclose()
 

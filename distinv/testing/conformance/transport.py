@@ -21,6 +21,7 @@ from distinv.transport.api import (
     TransportContext,
     TransportFactory,
 )
+from distinv.transport.hosting import open_transport
 
 ANY_PORT = Network(port=0)
 BATCH = Limits().turn_datagrams
@@ -50,11 +51,17 @@ class TransportSuite(LoopSuite):
     """
 
     factory: ClassVar[TransportFactory]
+    argument: ClassVar[str] = ""
 
     @classmethod
-    def of(cls, factory: TransportFactory) -> type[Self]:
-        """Return a test class for the transport plugin that `factory` creates, run on loopback."""
-        return cls._of(factory=staticmethod(factory))
+    def of(cls, factory: TransportFactory, *, argument: str = "") -> type[Self]:
+        """Return a test class for the transport plugin that `factory` creates, run on loopback.
+
+        Args:
+            factory: Factory of the plugin under test.
+            argument: Value of `TransportContext.argument`.
+        """
+        return cls._of(factory=staticmethod(factory), argument=argument)
 
     # --- addresses ----------------------------------------------------------------------------
 
@@ -77,7 +84,8 @@ class TransportSuite(LoopSuite):
         async with self._open(1) as (first,):
             wanted = Network(port=first.address[1], port_explicit=True)
             with pytest.raises(ConfigError) as raised:
-                await self._close(await self.factory(TransportContext(wanted, server=True)))
+                async with self._open(1, wanted):
+                    pass
             assert "\n" not in str(raised.value), "the error message must be a single line"
 
     async def test_the_default_port_gives_way(self) -> None:
@@ -88,18 +96,16 @@ class TransportSuite(LoopSuite):
         async with self._open(1) as (first,):
             network = Network(port=first.address[1])
             for server in (True, False):
-                other = await self.factory(TransportContext(network, server=server))
-                taken = other.address
-                await other.aclose()
+                async with self._open(1, network, server=server) as (other,):
+                    taken = other.address
                 assert taken != first.address, f"two transports share the address {taken}"
 
     async def test_a_closed_one_leaves_its_port(self) -> None:
         """Closing a transport releases its port, so that a restarted server can bind it again."""
         async with self._open(1) as (first,):
             wanted = Network(port=first.address[1], port_explicit=True)
-        again = await self.factory(TransportContext(wanted, server=True))
-        address = again.address
-        await again.aclose()
+        async with self._open(1, wanted) as (again,):
+            address = again.address
         assert address == first.address, (
             f"the transport bound to {address} instead of the requested address {first.address}"
         )
@@ -312,18 +318,12 @@ class TransportSuite(LoopSuite):
     # --- helpers ------------------------------------------------------------------------------
 
     @asynccontextmanager
-    async def _open(self, count: int) -> AsyncIterator[Sequence[Transport]]:
+    async def _open(
+        self, count: int, network: Network = ANY_PORT, *, server: bool = True
+    ) -> AsyncIterator[Sequence[Transport]]:
+        context = TransportContext(network, server, argument=self.argument, cluster_name="suite")
         async with AsyncExitStack() as stack:
-            transports: list[Transport] = []
-            for _ in range(count):
-                transport = await self.factory(TransportContext(ANY_PORT, server=True))
-                stack.push_async_callback(self._close, transport)
-                transports.append(transport)
-            yield transports
-
-    async def _close(self, transport: Transport) -> None:
-        with anyio.CancelScope(shield=True):
-            await transport.aclose()
+            yield [await open_transport(self.factory, context, stack) for _ in range(count)]
 
     async def _send_until_received(
         self, source: Transport, target: Transport, data: bytes, to: Address | None = None

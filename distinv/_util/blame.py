@@ -1,0 +1,20 @@
+"""Reporting of plugins that fail to start."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from distinv.errors import DistinvError, PluginError
+
+
+@contextmanager
+def blaming(kind: str) -> Iterator[None]:
+    """Convert an unexpected exception from a plugin into a one-line PluginError."""
+    try:
+        yield
+    except DistinvError:
+        raise
+    except Exception as error:
+        text = " ".join(f"{type(error).__name__}: {error}".split())
+        raise PluginError(f"the {kind} plugin failed to start: {text}") from error

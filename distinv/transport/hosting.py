@@ -1,0 +1,132 @@
+"""Opening and closing a transport plugin, together with its background tasks.
+
+The plugin's task group lives in a task of its own. Cancelling the application therefore does not
+stop the transport before a leader has handed over, and a failed task does not cancel the
+application.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Iterable
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+
+import anyio
+from anyio.abc import TaskGroup
+from attrs import evolve
+
+from distinv._util.blame import blaming
+from distinv._util.eventloop import Detached
+from distinv.transport.api import (
+    Address,
+    Datagram,
+    GroupTransport,
+    Transport,
+    TransportContext,
+    TransportFactory,
+)
+
+LOGGER = logging.getLogger("distinv.transport")
+
+
+async def open_transport(
+    factory: TransportFactory, context: TransportContext, stack: AsyncExitStack
+) -> Transport:
+    """Open a transport with a task group in `context.tasks`, and register its cleanup on `stack`.
+
+    The calling task must also close `stack`.
+
+    Raises:
+        ConfigError: The plugin rejects its settings.
+        PluginError: The plugin fails to start.
+    """
+    host = _Host()
+    keeper = Detached(host.run_tasks())
+    await keeper.open()
+    stack.push_async_callback(_close_shielded, keeper)
+    with blaming("transport"):
+        async with AsyncExitStack() as opening:
+            opening.enter_context(host.scope)
+            host.plugin = await factory(evolve(context, tasks=host.tasks))
+            opening.push_async_callback(host.close, host.plugin)
+            if host.failure is None:
+                stack.push_async_exit(opening.pop_all())
+                return _HostedTransport(host.plugin, host)
+        assert host.failure is not None, "only a failed task cancels the scope"
+        raise host.failure
+
+
+async def _close_shielded(keeper: Detached) -> None:
+    with anyio.CancelScope(shield=True):
+        await keeper.aclose()
+
+
+class _Host:
+    """The task group and the cancel scope that surround one transport plugin."""
+
+    tasks: TaskGroup
+
+    def __init__(self) -> None:
+        self.plugin: Transport | None = None
+        self.failure: Exception | None = None
+        """The first exception that a background task raised."""
+        self.scope = anyio.CancelScope()
+        """Entered before the factory is called, and exited after the plugin is closed."""
+
+    @asynccontextmanager
+    async def run_tasks(self) -> AsyncIterator[None]:
+        """Keep `tasks` open. If a task fails, interrupt the factory or close the plugin."""
+        try:
+            async with anyio.create_task_group() as self.tasks:
+                yield
+                self.tasks.cancel_scope.cancel()
+        except Exception as error:
+            LOGGER.error("a background task of the transport plugin failed", exc_info=error)
+            self.failure = error
+            while isinstance(self.failure, ExceptionGroup):
+                self.failure = self.failure.exceptions[0]
+            if self.plugin is None:
+                self.scope.cancel()
+            else:
+                with suppress(Exception):  # The owner closes the plugin again, and sees the error.
+                    await self.plugin.aclose()
+
+    async def close(self, plugin: Transport) -> None:
+        # A new shielded scope would keep the plugin from exiting a scope that its factory entered.
+        self.scope.shield = True
+        await plugin.aclose()
+
+
+class _HostedTransport:
+    """A transport whose `receive` raises the exception of a failed background task."""
+
+    def __init__(self, plugin: Transport, host: _Host) -> None:
+        self._plugin = plugin
+        self._host = host
+        if isinstance(plugin, GroupTransport):
+            self.join_group = plugin.join_group
+
+    @property
+    def address(self) -> Address:
+        return self._plugin.address
+
+    @property
+    def payload_bytes(self) -> int:
+        return self._plugin.payload_bytes
+
+    def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
+        self._plugin.send(datagrams)
+
+    async def receive(self) -> list[Datagram]:
+        try:
+            return await self._plugin.receive()
+        except Exception:
+            if self._host.failure is None:
+                raise
+        raise self._host.failure
+
+    async def probe(self, address: Address) -> bool:
+        return await self._plugin.probe(address)
+
+    async def aclose(self) -> None:
+        await self._plugin.aclose()
