@@ -28,6 +28,53 @@ TestMemoryWithServers = DiscoverySuite.of(
 Deliver = Callable[[Datagram], None]
 
 
+class Registry:
+    """Registers its server, and looks up the other servers in `refresh`, as with Consul."""
+
+    entries: ClassVar[dict[tuple[str, str], Address]] = {}
+
+    def __init__(self, context: DiscoveryContext) -> None:
+        self.key = (context.cluster_name, context.name)
+        self.known: list[Address] = []
+
+    @classmethod
+    async def open(cls, context: DiscoveryContext) -> Registry:
+        assert context.argument == "registry.example"
+        made = cls(context)
+        if context.server:
+            assert context.address is not None
+            cls.entries[made.key] = context.address
+        return made
+
+    async def refresh(self) -> None:
+        others = (key for key in self.entries if key[0] == self.key[0] and key != self.key)
+        self.known = [self.entries[key] for key in others]
+
+    def targets(self) -> Sequence[Address]:
+        return self.known
+
+    async def listen(self, deliver: Deliver) -> None:
+        pass
+
+    async def aclose(self) -> None:
+        self.entries.pop(self.key, None)
+
+
+class Browser(Registry):
+    """Learns of the other servers only while it listens, as with mDNS."""
+
+    async def refresh(self) -> None:
+        pass
+
+    async def listen(self, deliver: Deliver) -> None:
+        await super().refresh()
+        await anyio.sleep_forever()
+
+
+TestRegistry = DiscoverySuite.of(Registry.open, argument="registry.example")
+TestBrowser = DiscoverySuite.of(Browser.open, argument="registry.example")
+
+
 class Wrapper:
     """Wrapper around a correct discovery plugin. Each subclass introduces one bug."""
 

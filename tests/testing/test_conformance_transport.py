@@ -110,6 +110,24 @@ class WrongSender(Wrapper):
         return [(data, ("127.0.0.1", 9)) for data, _ in await self.inner.receive()]
 
 
+class UnboundSource(Wrapper):
+    """Reports the source that the system chooses for an unbound socket."""
+
+    async def receive(self) -> list[Datagram]:
+        return [(data, ("127.0.0.1", port)) for data, (_, port) in await self.inner.receive()]
+
+
+class ClaimedSource(Wrapper):
+    """Reports the address that the sender says it is bound to."""
+
+    def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
+        self.inner.send((to, self.address[0].encode() + b" " + data) for to, data in datagrams)
+
+    async def receive(self) -> list[Datagram]:
+        split = [(*data.split(b" ", 1), port) for data, (_, port) in await self.inner.receive()]
+        return [(data, (host.decode(), port)) for host, data, port in split]
+
+
 class Broadcasts(Wrapper):
     """Sends every datagram to all addresses that it has seen."""
 
@@ -306,6 +324,8 @@ BROKEN_PLUGINS: list[tuple[str, TransportFactory, dict[str, object]]] = [
         {"share": 0.0},
     ),
     ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Tiny), {"share": 0.0}),
+    ("test_datagrams_come_from_the_bound_host", factory_for(UnboundSource), {}),
+    ("test_a_sender_on_all_interfaces_has_a_real_source_address", factory_for(ClaimedSource), {}),
     ("test_three_hear_what_is_meant_for_them", factory_for(Broadcasts), {}),
     ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(UnboundedBatches), {}),
     ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(SendsOnlyTen), {}),

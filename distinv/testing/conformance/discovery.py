@@ -12,10 +12,10 @@ import anyio
 from attrs import define, field
 
 from distinv.config import Network
-from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
+from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory, Refreshing
 from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, LoopSuite
 from distinv.testing.ports import free_port
-from distinv.transport.api import Datagram, Transport, TransportContext, TransportFactory
+from distinv.transport.api import Address, Datagram, Transport, TransportContext, TransportFactory
 from distinv.transport.hosting import open_transport
 from distinv.transport.udp import open_udp
 
@@ -49,8 +49,21 @@ class _Party:
     async def listen(self) -> None:
         await self.discovery.listen(self.deliver)
 
-    def announce(self, body: bytes) -> None:
-        self.transport.send([(target, body) for target in self.discovery.targets()])
+    async def fresh_targets(self) -> Sequence[Address]:
+        if isinstance(self.discovery, Refreshing):
+            await self.discovery.refresh()
+        return self.discovery.targets()
+
+    async def first_targets(self) -> Sequence[Address]:
+        """Wait for targets, because a registry may take a while to list a new server."""
+        for _ in range(ATTEMPTS):
+            if targets := await self.fresh_targets():
+                return targets
+            await anyio.sleep(ATTEMPT_S)
+        raise AssertionError("targets() returned no addresses, although another server is running")
+
+    async def announce(self, body: bytes) -> None:
+        self.transport.send([(target, body) for target in await self.fresh_targets()])
 
 
 class DiscoverySuite(LoopSuite):
@@ -58,12 +71,14 @@ class DiscoverySuite(LoopSuite):
 
     A discovery plugin supplies the addresses to announce to, and receives announcements. The server
     builds and encrypts its announcements, and sends them from its own port. Announcements may be
-    lost or duplicated, so the tests send them repeatedly.
+    lost or duplicated, so the tests send them repeatedly. Before each one they call `refresh`, if
+    the plugin has it.
     """
 
     factory: ClassVar[DiscoveryFactory]
-    transport: ClassVar[TransportFactory]
-    given: ClassVar[bool]
+    transport: ClassVar[TransportFactory] = staticmethod(open_udp)
+    given: ClassVar[bool] = False
+    argument: ClassVar[str] = ""
 
     @classmethod
     def of(
@@ -72,6 +87,7 @@ class DiscoverySuite(LoopSuite):
         *,
         transport: TransportFactory = open_udp,
         given: bool = False,
+        argument: str = "",
     ) -> type[Self]:
         """Return a test class for the discovery plugin that `factory` creates.
 
@@ -80,16 +96,18 @@ class DiscoverySuite(LoopSuite):
             transport: Factory of the transport that carries the announcements.
             given: Whether the plugin needs the servers' addresses in `DiscoveryContext.servers`. If
                 false, that field is empty.
+            argument: Value of `DiscoveryContext.argument`, such as the URL of a registry.
         """
         made = {"factory": staticmethod(factory), "transport": staticmethod(transport)}
-        return cls._of(**made, given=given)
+        return cls._of(**made, given=given, argument=argument)
 
     async def test_targets_are_addresses_whenever_they_are_asked_for(self) -> None:
         """Every call of `targets()` returns valid addresses.
 
         The server calls it for each announcement, in the middle of a turn.
         """
-        async with self._parties(1) as (party,):
+        async with self._parties(2) as (party, _other):
+            await party.first_targets()
             for _ in range(3):
                 targets = party.discovery.targets()
                 assert targets, "targets() returned no addresses"
@@ -103,8 +121,8 @@ class DiscoverySuite(LoopSuite):
 
         Trying out distinv without a key must not disturb other hosts on the network.
         """
-        async with self._parties(1) as (party,):
-            for host, _ in party.discovery.targets() if self.transport is open_udp else ():
+        async with self._parties(2) as (party, _other):
+            for host, _ in await party.first_targets() if self.transport is open_udp else ():
                 assert ip_address(host).is_loopback, f"target {host} is not a loopback address"
 
     async def test_two_servers_find_each_other(self) -> None:
@@ -173,13 +191,15 @@ class DiscoverySuite(LoopSuite):
     ) -> AsyncIterator[Sequence[_Party]]:
         """Start servers and clients that receive on their own ports and through the plugin.
 
-        If `listening` is false, the plugin's `listen()` is not started.
+        If `listening` is false, `listen()` is not started for the last of them.
         """
         network = network or self._network()
+        # A registry may be shared with other test runs, so each test has a cluster of its own.
+        cluster_name = f"suite-{network.beacon_port}"
         async with AsyncExitStack() as stack:
             transports = []
             for number in range(servers + clients):
-                context = TransportContext(network, server=number < servers)
+                context = TransportContext(network, number < servers, cluster_name=cluster_name)
                 transports.append(await open_transport(self.transport, context, stack))
             known = tuple(transport.address for transport in transports[:servers])
             parties = []
@@ -190,6 +210,10 @@ class DiscoverySuite(LoopSuite):
                         servers=known if self.given else (),
                         loopback_only=True,
                         server=number < servers,
+                        argument=self.argument,
+                        cluster_name=cluster_name,
+                        name=f"party-{number + 1}",
+                        address=transport.address,
                     )
                 )
                 stack.push_async_callback(_close, made)
@@ -198,7 +222,7 @@ class DiscoverySuite(LoopSuite):
             async with anyio.create_task_group() as tasks:
                 for party in parties:
                     tasks.start_soon(party.receive_directly)
-                    if listening:
+                    if listening or party is not parties[-1]:
                         tasks.start_soon(party.listen)
                 await anyio.wait_all_tasks_blocked()
                 try:
@@ -224,7 +248,7 @@ async def _announce_until_received(sender: _Party, receiver: _Party, body: bytes
     expected = (body, sender.transport.address)
     for _ in range(ATTEMPTS):
         receiver.arrived = anyio.Event()
-        sender.announce(body)
+        await sender.announce(body)
         with anyio.move_on_after(ATTEMPT_S):
             while expected not in receiver.received:
                 await receiver.arrived.wait()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import ClassVar, Self
@@ -12,6 +13,7 @@ import pytest
 from distinv.config import Limits, Network
 from distinv.errors import ConfigError
 from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, ENDED, LoopSuite
+from distinv.transport.addresses import EVERYWHERE
 from distinv.transport.api import (
     Address,
     Datagram,
@@ -129,6 +131,44 @@ class TransportSuite(LoopSuite):
             assert answered == two.address, (
                 f"the transport reported the wrong sender address for the reply: {answered}"
             )
+
+    async def test_datagrams_come_from_the_bound_host(self) -> None:
+        """Datagrams come from the bound host, even if the system would choose another one.
+
+        Peers reply to the source address. A transport that opens connections must therefore bind
+        them to `network.host`.
+        """
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as trial:
+            try:
+                trial.bind(("127.0.0.2", 0))
+            except OSError:
+                pytest.skip("this system has no loopback address other than 127.0.0.1")
+        async with (
+            self._open(1, Network(host="127.0.0.2", port=0)) as (one,),
+            self._open(1, Network(host="127.0.0.3", port=0)) as (two,),
+        ):
+            for sender, receiver, host in ((one, two, "127.0.0.2"), (two, one, "127.0.0.3")):
+                source = await self._send_until_received(sender, receiver, host.encode())
+                assert source == sender.address == (host, sender.address[1]), (
+                    f"the sender must bind {host} and reports the address {sender.address}, but "
+                    f"its datagram came from {source}; bind every socket to network.host"
+                )
+
+    async def test_a_sender_on_all_interfaces_has_a_real_source_address(self) -> None:
+        """A sender that is bound to 0.0.0.0 is reported with a host that peers can reply to."""
+        async with (
+            self._open(1, Network(host=EVERYWHERE, port=0)) as (one,),
+            self._open(1) as (two,),
+        ):
+            source = await self._send_until_received(one, two, b"from anywhere")
+            # On a simulated network, 0.0.0.0 is an ordinary host that does not include loopback.
+            loopback = ("127.0.0.1", source[1])
+            is_simulated = loopback == two.address or await two.probe(loopback)
+            assert source[0] != EVERYWHERE or is_simulated, (
+                f"the transport reported the sender as {source}, which other machines cannot "
+                "reply to; report the host that the datagram came from"
+            )
+            await self._send_until_received(two, one, b"reply", to=source)
 
     async def test_three_hear_what_is_meant_for_them(self) -> None:
         """One `send()` call can address several peers, and each receives only its own datagrams."""
