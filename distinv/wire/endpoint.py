@@ -402,9 +402,8 @@ class Endpoint:
             self._drop_links(peer, "forgotten")
             peer.seal = self._sender_auth[0]  # Its key may have changed in the meantime.
         if result in (HandshakeResult.ADOPTED, HandshakeResult.RESTARTED):
-            peer.found(address)
+            peer.on_connected(address, now)
             peer.seal = self._sender_auth[0]
-            peer.seen_at = now
             self._peers.move_to_end(peer.id)
             self.events.append(PeerSeen(peer.id, address))
         if hello.wants_reply:

@@ -102,6 +102,7 @@ class LinkContext:
 class _Segment(msgspec.Struct):
     payload: bytes
     sent_at: int
+    first_sent_at: int
     retransmitted: bool = False
 
 
@@ -151,6 +152,12 @@ class LinkSender:
         self._smoothed_us = 0
         self._variance_us = 0
         self._shortest_us = NEVER
+        self._bound_us = 0
+        """An estimate of the round-trip time that delays retransmissions until the next sample.
+
+        Without it, a path that is slower than the timers would never yield a sample. That sample
+        replaces the smoothed value.
+        """
 
     @property
     def _next(self) -> int:
@@ -170,6 +177,12 @@ class LinkSender:
     def timeouts(self) -> int:
         """Number of consecutive timeouts since new data was last acknowledged."""
         return self._doublings
+
+    def estimate(self, elapsed_us: int) -> None:
+        """Take an upper bound of the round-trip time, such as the duration of the handshake."""
+        # A longer time probably includes an outage.
+        if elapsed_us <= self._timing.link_retransmit_ceiling_us // 2:
+            self._bound_us = elapsed_us
 
     # --- sending ----------------------------------------------------------------------------
 
@@ -208,17 +221,20 @@ class LinkSender:
             payload = stream.cut(size)
             chunks.append(encode_data(self.epoch, seq, payload))
             room -= DATA_BYTES + size
-            flight.append(_Segment(payload, now))
+            flight.append(_Segment(payload, now, now))
             self._in_flight_bytes += size
             seq += 1
         if seq > first:
-            self._probe_at = now + max(self._timing.link_nak_us, 2 * self._smoothed_us)
+            self._probe_at = now + self._probe_wait_us()
             if self._timeout_at == NEVER:
                 self._arm_timeout(now)
         self.wake_at = min(self._timeout_at, self._probe_at)
         if self._retransmits:
             self.wake_at = min(self.wake_at, self._retransmit_at)
         return chunks
+
+    def _probe_wait_us(self) -> int:
+        return max(self._timing.link_nak_us, 2 * self._smoothed_us, 2 * self._bound_us)
 
     def _take_retransmits(self, now: int) -> list[bytes]:
         chunks: list[bytes] = []
@@ -264,22 +280,30 @@ class LinkSender:
 
     def _acknowledge(self, next_seq: int, now: int) -> None:
         self._doublings = 0
-        retransmitted, before_bytes = False, self._in_flight_bytes
+        retransmitted, before_bytes = None, self._in_flight_bytes
         while self._base < next_seq:
             segment = self._in_flight.popleft()
             self._in_flight_bytes -= len(segment.payload)
             self._retransmits.pop(self._base, None)
             self._base += 1
-            retransmitted |= segment.retransmitted
+            if segment.retransmitted and (
+                not retransmitted or segment.sent_at > retransmitted.sent_at
+            ):
+                retransmitted = segment
         # Karn's rule: take no RTT sample from a retransmitted segment, because its ack is
         # ambiguous, nor from segments that were held up by one.
-        if not retransmitted:
+        if retransmitted:
+            # If even the last retransmission was answered late, the path has become slower.
+            if now - retransmitted.sent_at > self._probe_wait_us():
+                self.estimate(now - retransmitted.first_sent_at)
+        else:
             sample_us = now - segment.sent_at
-            if self._smoothed_us:
+            if self._smoothed_us and not self._bound_us:
                 self._variance_us += (abs(sample_us - self._smoothed_us) - self._variance_us) // 4
                 self._smoothed_us += (sample_us - self._smoothed_us) // 8
             else:
                 self._smoothed_us, self._variance_us = sample_us, sample_us // 2
+                self._bound_us = 0
             if sample_us < self._shortest_us:
                 self._shortest_us = sample_us
             if self._extension_bytes or self._shortest_us >= _LONG_PATH_US:
@@ -334,7 +358,8 @@ class LinkSender:
 
     def _arm_timeout(self, now: int) -> None:
         # The jitter may subtract a quarter, which must not make the timeout precede the ack.
-        expected_us = self._smoothed_us + 4 * self._variance_us + self._timing.link_ack_us
+        expected_us = max(self._smoothed_us + 4 * self._variance_us, self._bound_us)
+        expected_us += self._timing.link_ack_us
         first_us = max(self._timing.link_retransmit_us, expected_us * 4 // 3)
         wait_us = min(first_us << self._doublings, self._timing.link_retransmit_ceiling_us)
         self._timeout_at = now + jittered(self._random, wait_us)

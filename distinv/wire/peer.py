@@ -206,6 +206,12 @@ class Peer:
             self._hello_attempts = 0
             self.hello_at = now + self._context.timing.link_retransmit_us
 
+    def on_connected(self, address: Address, now: int) -> None:
+        """Complete a handshake, which began at about `seen_at`."""
+        self._sender.estimate(now - self.seen_at)
+        self.found(address)
+        self.seen_at = now
+
     def found(self, address: Address) -> None:
         self.address = address
         self.seen_here_at = self._seen_elsewhere_at = None
