@@ -12,6 +12,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, Literal, TextIO, TypeAlias
 
+from distinv._util.durable import sync_descriptor
 from distinv.errors import InvalidRequest
 from distinv.files.words import MONTHS, NO, YES
 from distinv.files.workbook_loader import EXPORTED_AT
@@ -73,7 +74,7 @@ def replacing(path: Path) -> Iterator[Path]:
     try:
         yield part
         with part.open("r+b") as written:
-            os.fsync(written.fileno())
+            sync_descriptor(written.fileno())
         os.replace(part, path)
     finally:
         part.unlink(missing_ok=True)

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from attrs import define
 
+from distinv._util.durable import sync_descriptor
 from distinv.errors import StorageError
 from distinv.inventory.database.file import sync_directory
 from distinv.storage.failures import disk_failure
@@ -44,7 +45,7 @@ class _KeyringFile:
             with open(os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
                 file.write("".join([f"{line}\n" for line in lines]))
                 file.flush()
-                os.fsync(file.fileno())
+                sync_descriptor(file.fileno())
             beside.replace(self.path)
             sync_directory(self.path.parent)
         except OSError as error:

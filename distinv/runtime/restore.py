@@ -14,6 +14,7 @@ from typing import TypeVar
 
 from attrs import evolve, frozen
 
+from distinv._util.durable import sync_descriptor
 from distinv._util.entropy import random_id
 from distinv._util.progress import report
 from distinv.config import Limits, text_name
@@ -254,7 +255,7 @@ def keep_owner(old: Path, made: Path) -> None:
             if os.geteuid() == 0:
                 os.fchown(descriptor, owner.st_uid, owner.st_gid)
             os.fchmod(descriptor, stat.S_IMODE(mode))
-            os.fsync(descriptor)
+            sync_descriptor(descriptor)
         finally:
             os.close(descriptor)
 

@@ -9,7 +9,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-_sync_data = getattr(os, "fdatasync", os.fsync)  # Not every system has fdatasync.
+from distinv._util.durable import sync_descriptor
 
 _ZEROS = bytes(64 << 10)
 """Linux caches a file in units as large as its writes, and a large unit slows down each sync."""
@@ -60,17 +60,17 @@ class Files:
 
     def sync_data(self, descriptor: int) -> None:
         """Make the file's content durable. Its size must already be durable."""
-        _sync_data(descriptor)
+        sync_descriptor(descriptor, data_only=True)
 
     def sync(self, descriptor: int) -> None:
         """Make the file's content and size durable."""
-        os.fsync(descriptor)
+        sync_descriptor(descriptor)
 
     def sync_directory(self, path: Path) -> None:
         """Make a directory's entries durable."""
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            os.fsync(descriptor)
+            sync_descriptor(descriptor)
         finally:
             os.close(descriptor)
 

@@ -5,13 +5,13 @@ Unlike `scan`, this verifies only the hash chain of the entries that it returns.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from attrs import frozen
 
+from distinv._util.durable import sync_descriptor
 from distinv.entry import Entry, Position, follows
 from distinv.storage.api import EntryRecord, IdentityRecord, TruncateRecord
 from distinv.storage.files import Files
@@ -78,7 +78,7 @@ def _records(path: Path, number: int) -> Iterator[StoredRecord]:
     with path.open("rb") as file:
         data = file.read()
         with suppress(OSError):  # The sync may fail on a read-only file system.
-            os.fsync(file.fileno())  # The server may not have synced its last write.
+            sync_descriptor(file.fileno())  # The server may not have synced its last write.
     check_file_head(data, number)
     sector = next_written(data, 1)
     while sector is not None:

@@ -19,6 +19,7 @@ from distinv._util.eventloop import SocketReader
 from distinv.config import Limits, Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram
+from distinv.transport.buffers import request_buffer
 from distinv.transport.interfaces import ipv4_interfaces
 from distinv.transport.socket_filter import drop_from
 
@@ -102,7 +103,7 @@ def join(group: Address, own: Address, network: Network) -> GroupSocket:
     bound = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         share_port(bound)
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, network.receive_buffer_bytes)
+        request_buffer(bound, socket.SO_RCVBUF, network.receive_buffer_bytes)
         # Binding the group address filters out other groups that this machine has joined.
         bound.bind(("" if sys.platform == "win32" else group[0], group[1]))
         listener = GroupSocket(bound, group, own, interface)

@@ -23,6 +23,7 @@ from distinv._util.eventloop import SocketReader
 from distinv.config import SECOND, Limits, Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext
+from distinv.transport.buffers import fit_datagrams, request_buffer
 from distinv.transport.group_socket import GroupSocket, join, set_multicast_interface
 from distinv.transport.reply_source import ANCILLARY_BYTES, Ancillary, reply_sources
 from distinv.transport.resolve import is_loopback, resolve
@@ -212,6 +213,7 @@ async def open_udp(context: TransportContext) -> UdpTransport:
     try:
         bound.setblocking(False)
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        network = fit_datagrams(network, bound)
         _set_buffers(bound, network.receive_buffer_bytes)
         _bind(bound, host, context)
         set_multicast_interface(bound, host, network)
@@ -257,10 +259,8 @@ def _set_buffers(bound: socket.socket, size_bytes: int) -> None:
         (_SO_RCVBUFFORCE, socket.SO_RCVBUF),
         (_SO_SNDBUFFORCE, socket.SO_SNDBUF),
     ):
-        options = (forced, plain) if sys.platform == "linux" else (plain,)
-        for option in options:
-            try:
-                bound.setsockopt(socket.SOL_SOCKET, option, size_bytes)
-                break
-            except OSError:
+        if sys.platform == "linux":
+            with suppress(OSError):  # Only a privileged process may exceed the system's limit.
+                bound.setsockopt(socket.SOL_SOCKET, forced, size_bytes)
                 continue
+        request_buffer(bound, plain, size_bytes)

@@ -16,6 +16,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from threading import Lock
 
+from distinv._util.durable import sync_descriptor
 from distinv._util.platforms import require_posix
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
@@ -158,7 +159,7 @@ class StoreFile:
                     assert self._descriptor is not None, (
                         "watch() must be called before checkpoint()"
                     )
-                    os.fsync(self._descriptor)
+                    sync_descriptor(self._descriptor)
                     self._durable = position
             except (OSError, sqlite3.Error) as error:
                 self._failed = True
@@ -286,7 +287,7 @@ def sync_file(path: Path) -> None:
     """
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        os.fsync(descriptor)
+        sync_descriptor(descriptor)
     finally:
         os.close(descriptor)
 
@@ -305,6 +306,6 @@ def sync_directory(path: Path) -> None:
     """Sync a directory's entries to disk. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(descriptor)
+        sync_descriptor(descriptor)
     finally:
         os.close(descriptor)

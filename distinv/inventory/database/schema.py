@@ -274,7 +274,14 @@ def _in_memory() -> sqlite3.Connection:
 
 
 def _in_file(path: str) -> sqlite3.Connection:
-    return sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+    return _with_full_syncs(sqlite3.connect(path, isolation_level=None, check_same_thread=False))
+
+
+def _with_full_syncs(database: sqlite3.Connection) -> sqlite3.Connection:
+    """Make this connection sync with `F_FULLFSYNC` on macOS. Other systems ignore the settings."""
+    database.execute("PRAGMA fullfsync = ON")
+    database.execute("PRAGMA checkpoint_fullfsync = ON")
+    return database
 
 
 def _empty() -> sqlite3.Connection:
@@ -350,7 +357,7 @@ def open_reader(path: str, *, immutable: bool = False) -> sqlite3.Connection:
 
 def open_second(path: str) -> sqlite3.Connection:
     """Open a second read-write connection to an existing file. Raises StorageError."""
-    return _connect(path, "mode=rw")
+    return _with_full_syncs(_connect(path, "mode=rw"))
 
 
 def _connect(path: str, options: str) -> sqlite3.Connection:
