@@ -49,6 +49,9 @@ _PREFIX_MAX = 30
 class BeaconDiscovery:
     """Discovery by broadcast and multicast. Create it with `open_beacon`."""
 
+    medium = "udp"
+    """Beacons arrive on a UDP socket, so the transport must send them as plain UDP."""
+
     def __init__(
         self,
         network: Network,

@@ -55,6 +55,8 @@ class UdpStats:
 class UdpTransport:
     """A transport on one bound, non-blocking UDP socket. Create it with `open_udp`."""
 
+    medium = "udp"
+
     def __init__(self, bound: socket.socket, network: Network) -> None:
         self._socket = bound
         self._network = network
