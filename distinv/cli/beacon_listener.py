@@ -6,7 +6,9 @@ same key, in any cluster, and it notices the presence of servers that use other 
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Sequence
+from contextlib import AsyncExitStack
 from random import Random
 
 import anyio
@@ -15,6 +17,7 @@ from attrs import define, evolve, field, frozen
 from distinv._util.blame import blaming
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
+from distinv.cli.options import config_of, secret_of, transport_of
 from distinv.config import Config, Network
 from distinv.credentials import Credential
 from distinv.discovery.api import DiscoveryContext
@@ -23,7 +26,8 @@ from distinv.entry import NodeId
 from distinv.errors import BadDatagram, ConfigError, PluginError
 from distinv.plugins.manager import Plugins
 from distinv.transport.addresses import choose_binding
-from distinv.transport.api import Address, Datagram, TransportContext
+from distinv.transport.api import Address, Datagram, TransportContext, TransportFactory
+from distinv.transport.hosting import open_transport
 from distinv.transport.resolve import NameNotFound, resolve
 from distinv.transport.udp import open_udp
 from distinv.wire.codec import decode_untrusted
@@ -177,11 +181,34 @@ class BeaconListener:
         )
 
 
-async def closed_addresses(addresses: Sequence[Address], network: Network) -> tuple[Address, ...]:
-    """Return the addresses whose host reports that the port is closed."""
+async def probe_with_options(
+    options: argparse.Namespace, addresses: Sequence[Address]
+) -> tuple[Address, ...]:
+    """Like `closed_addresses`, with the transport and the binding of the command's client."""
+    binding = await choose_binding(
+        config_of(options).network,
+        bind=None,
+        has_key=secret_of(options) is not None,
+        insecure=options.insecure,
+        servers=(),
+    )
+    factory = transport_of(options)
+    return await closed_addresses(addresses, binding.network, factory, options.cluster)
+
+
+async def closed_addresses(
+    addresses: Sequence[Address],
+    network: Network,
+    factory: TransportFactory = open_udp,
+    cluster_name: str = "",
+) -> tuple[Address, ...]:
+    """Return the addresses at which, according to the transport, no process is listening."""
+    if not addresses:
+        return ()
     closed = []
-    transport = await open_udp(TransportContext(evolve(network, port=0), server=False))
-    try:
+    context = TransportContext(evolve(network, port=0), server=False, cluster_name=cluster_name)
+    async with AsyncExitStack() as stack:
+        transport = await open_transport(factory, context, stack)
         for host, port in addresses:
             try:
                 found = await resolve(host, port)
@@ -190,7 +217,4 @@ async def closed_addresses(addresses: Sequence[Address], network: Network) -> tu
             for address in found:
                 if await transport.probe(address):
                     closed.append((host, port))
-    finally:
-        with anyio.CancelScope(shield=True):
-            await transport.aclose()
     return tuple(dict.fromkeys(closed))

@@ -139,11 +139,12 @@ def _unresponsive_address(address: Address, seen: Observations) -> Finding:
     where = _host_port(address)
     if address in seen.closed:
         return bad(
-            f"nothing is listening at {where}. Check the port, and that the server is running"
+            f"nothing is listening at {where}. Check the port, and that the server is running "
+            "and uses the same --transport"
         )
     return bad(
         f"no response from {where}. Check that the machine is up, that the server belongs to "
-        "this cluster, and that no firewall blocks UDP"
+        "this cluster and uses the same --transport, and that no firewall blocks the port"
     )
 
 

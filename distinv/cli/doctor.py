@@ -131,7 +131,7 @@ async def _poll_status(client: InventoryClient, seconds: float) -> list[StatusRe
 async def _observations(
     options: argparse.Namespace, client: InventoryClient, listener: BeaconListener
 ) -> Observations:
-    from distinv.cli.beacon_listener import Observations, closed_addresses
+    from distinv.cli.beacon_listener import Observations, probe_with_options
     from distinv.transport.addresses import parse_addresses
 
     network = listener.config.network
@@ -142,7 +142,7 @@ async def _observations(
         notices=tuple(notices.values()),
         listen_error=listener.listen_error,
         given=given,
-        closed=await closed_addresses((*given, *listener.duplicate_addresses), network),
+        closed=await probe_with_options(options, (*given, *listener.duplicate_addresses)),
         local_only=listener.key is None and not options.insecure,
         beacon_port=network.beacon_port,
     )

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from distinv.config import Config
     from distinv.credentials import Credential
     from distinv.partitions.client import PartitionedClient
+    from distinv.transport.api import TransportFactory
 
     Commands: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]
 else:
@@ -71,6 +72,11 @@ def add_network(parser: argparse.ArgumentParser, *, required: bool = True) -> No
         metavar="NAME[:ARGUMENT]",
         help="how to find servers: beacon, static, dns:NAME, log:URL or a plugin (default: "
         "static with --servers, otherwise beacon)",
+    )
+    group.add_argument(
+        "--transport",
+        metavar="NAME[:ARGUMENT]",
+        help="transport plugin, which must be the one that the servers use (default: udp)",
     )
     group.add_argument(
         "--beacon-port", metavar="PORT", type=port, help="UDP port for discovery (default: 4746)"
@@ -211,11 +217,14 @@ def config_of(options: argparse.Namespace) -> Config:
     return evolve(config, network=network)
 
 
-def transport_of(options: argparse.Namespace) -> str:
-    """Return the name of the transport plugin: `faulty` if faults are requested, else `udp`."""
-    from distinv.transport.faulty import STEERING_VARIABLE
+def transport_of(options: argparse.Namespace) -> TransportFactory:
+    """Return the factory of the chosen transport, wrapped in `faulty` if faults are requested."""
+    from distinv.plugins.manager import plugins_with
+    from distinv.transport.faulty import STEERING_VARIABLE, FaultyFactory, faulty
 
-    return "faulty" if options.loss or os.environ.get(STEERING_VARIABLE) else "udp"
+    factory = plugins_with(()).transport("udp" if options.transport is None else options.transport)
+    wants_faults = options.loss or os.environ.get(STEERING_VARIABLE)
+    return faulty(factory) if wants_faults and not isinstance(factory, FaultyFactory) else factory
 
 
 def servers_of(options: argparse.Namespace) -> list[str] | None:
