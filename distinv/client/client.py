@@ -41,6 +41,7 @@ from distinv.credentials import (
 from distinv.credentials.key_file import KEY_VARIABLE, fingerprint_of, load_key, load_secret
 from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
 from distinv.discovery.guarded import GuardedDiscovery
+from distinv.discovery.medium import medium_problem
 from distinv.errors import (
     ConfigError,
     InvalidRequest,
@@ -158,7 +159,8 @@ class InventoryClient(AsyncInventory):
         """Open the client's sockets, and start discovering servers in the background.
 
         Raises:
-            ConfigError: An address cannot be bound, or the client has already been opened.
+            ConfigError: An address cannot be bound, the discovery cannot work with the transport,
+                or the client has already been opened.
             PluginError: The transport plugin failed to start.
         """
         if self._backend.driver is not None:
@@ -246,6 +248,8 @@ class InventoryClient(AsyncInventory):
         )
         discovery = GuardedDiscovery(found, config, log_plugin_error)
         stack.push_async_callback(_close_shielded, discovery)
+        if problem := await medium_problem(found, transport):
+            raise ConfigError(problem)
         endpoint = self._backend.endpoint = Endpoint(
             self_id=random_id(),
             boot=random_id(),

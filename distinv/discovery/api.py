@@ -6,6 +6,9 @@ the server's own port, so replies can go to their source address.
 
 Servers and clients call a discovery on the event loop. If a method raises, the exception is logged
 and the last known targets remain in use.
+
+A discovery that receives announcements on a socket of its own sets the attribute `medium`, such as
+"udp". Servers and clients then refuse to start with a transport that uses another medium.
 """
 
 from __future__ import annotations

@@ -165,7 +165,8 @@ class Cluster:
         Raises:
             StorageError: The data directory is locked, is damaged or belongs to another cluster.
             IdentityInUse: The data directory is a copy, and the original server is running.
-            ConfigError: The address cannot be bound, or this object was already entered.
+            ConfigError: The address cannot be bound, the discovery cannot work with the transport,
+                or this object was already entered.
             PluginError: A plugin failed to start.
         """
         if self._opened is not None:

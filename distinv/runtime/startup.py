@@ -17,6 +17,7 @@ from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv.discovery.api import Discovery, DiscoveryContext
 from distinv.discovery.guarded import GuardedDiscovery
+from distinv.discovery.medium import medium_problem
 from distinv.election.api import Election, ElectionContext
 from distinv.entry import NodeId
 from distinv.errors import ConfigError
@@ -148,6 +149,11 @@ async def _open_network(
         found = await plan.discovery(context)
     discovery = GuardedDiscovery(found, plan.config, plan.observer_group.log_error)
     stack.push_async_callback(_close_shielded, discovery)
+    if problem := await medium_problem(found, transport):
+        if plan.log is None and plan.settings.expect != 1:
+            raise ConfigError(problem)
+        # This server needs to find no other, and its clients may know its address.
+        plan.observer_group.log(problem, "warning")
     return transport, discovery
 
 

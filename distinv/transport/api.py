@@ -3,6 +3,10 @@
 The runtime calls a transport on the event loop. `send` must never block, and must not raise for
 network conditions such as full buffers or unreachable hosts. Such datagrams are dropped and
 counted.
+
+A transport may name what it sends in the attribute `medium`, such as "udp" or "tcp". Only a
+transport that sends each datagram unchanged over UDP may call it "udp". See
+`distinv.discovery.api`.
 """
 
 from __future__ import annotations

@@ -254,6 +254,7 @@ class FaultyTransport:
         steering: FaultControlFile | None = None,
     ) -> None:
         self._inner = inner
+        self.medium: str | None = getattr(inner, "medium", None)
         self._settings = settings
         self._cuts = cuts
         """Addresses blocked through the API. Addresses blocked by the control file are in

@@ -103,6 +103,7 @@ class _HostedTransport:
     def __init__(self, plugin: Transport, host: _Host) -> None:
         self._plugin = plugin
         self._host = host
+        self.medium: str | None = getattr(plugin, "medium", None)
         if isinstance(plugin, GroupTransport):
             self.join_group = plugin.join_group
 

@@ -132,6 +132,8 @@ class MemoryQueue:
 class MemoryTransport:
     """A transport bound to one address of a `MemoryNetwork`. It behaves like a UDP socket."""
 
+    medium = "memory"
+
     def __init__(self, network: MemoryNetwork, address: Address, settings: Network) -> None:
         self._network = network
         self._settings = settings
@@ -187,6 +189,7 @@ class MemoryDiscovery:
     def __init__(self, network: MemoryNetwork, context: DiscoveryContext) -> None:
         self._network = network
         self._context = context
+        self.medium = None if context.servers else "memory"
 
     def targets(self) -> Sequence[Address]:
         if self._context.servers:
