@@ -8,6 +8,7 @@ from attrs import frozen
 
 from distinv.cli.beacon_listener import Observations, SeenServer
 from distinv.cli.status import describe_key
+from distinv.client.plugin_differences import missing_plugins, mixed_plugins
 from distinv.client.status import (
     cluster_status,
     describe_use,
@@ -97,6 +98,8 @@ def diagnose(
     found += map(_filling_limit, filling_limits(replies))
     found += _unfinished_upgrade(replies)
     found += _other_limits(replies)
+    found += map(warning, mixed_plugins(replies))
+    found += map(note, missing_plugins(replies))
     found += [note(f"{each}. {_ROLLBACK_ADVICE}") for each in put_back(replies)]
     found += _several_keys(replies)
     found += _duplicates(seen)

@@ -98,6 +98,8 @@ def show(found: ClusterStatus, *, digest: bool = False) -> None:
         say(line)
     for line in (*found.low_disk, *found.filling_limits, *found.forks):
         say(line)
+    for line in (*found.mixed_plugins, *found.missing_plugins):
+        say(line)
     if len(found.keys) > 1:
         say("a key rotation is in progress:", *map(describe_key, found.keys))
     if abs(found.time_ahead_us or 0) > TIME_APART_US:

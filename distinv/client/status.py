@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from attrs import frozen
 
 from distinv.client.availability import address_text
+from distinv.client.plugin_differences import missing_plugins, mixed_plugins
 from distinv.client.servers import Server
 from distinv.entry import NodeId
 from distinv.model import datetime_of
@@ -88,6 +89,14 @@ class ServerStatus:
     """Digest of all replicated state at `index`. It is equal on all servers at the same index."""
     disk_free_bytes: int | None = None
     """Free space in the server's data directory, or None if it is not reported."""
+    election: str | None = None
+    """Name of the election that the server was started with."""
+    multicast: str | None = None
+    """Name of the multicast that the server was started with. None before protocol 3."""
+    elections: tuple[str, ...] | None = None
+    """Names of the elections that are installed on the server. None before protocol 3."""
+    multicasts: tuple[str, ...] | None = None
+    """Names of the multicasts that are installed on the server. None before protocol 3."""
 
 
 @frozen
@@ -162,6 +171,10 @@ class ClusterStatus:
     """One message for each server that has detected a diverged copy of its cluster."""
     filling_limits: tuple[str, ...] = ()
     """One message for each limit of which at least 80% is used."""
+    mixed_plugins: tuple[str, ...] = ()
+    """Messages about servers that use different elections or multicasts, or a failed multicast."""
+    missing_plugins: tuple[str, ...] = ()
+    """One message for each election or multicast that is installed on only some servers."""
 
 
 def cluster_status(
@@ -218,6 +231,8 @@ def cluster_status(
         low_disk=low_disk(replies),
         forks=tuple([_describe_forks(reply) for reply in replies if reply.forks]),
         filling_limits=tuple(map(describe_use, filling_limits(replies))),
+        mixed_plugins=mixed_plugins(replies),
+        missing_plugins=missing_plugins(replies),
     )
 
 
@@ -401,6 +416,10 @@ def _answered(
         reply.digest,
         reply.state_digest,
         None if reply.disk is None else reply.disk.free_bytes,
+        reply.election,
+        reply.multicast or None,
+        reply.elections or None,
+        reply.multicasts or None,
     )
 
 

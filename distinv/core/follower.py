@@ -121,6 +121,7 @@ class Follower:
             node.clock_us,
             node.protocol,
             node.abstains,
+            node.multicast,
         )
         node.hold_for_promise(Send(self._leader(), ack))
 

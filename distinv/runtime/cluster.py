@@ -10,7 +10,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import TracebackType
@@ -132,9 +132,17 @@ class Cluster:
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
         self._observer_group = ObserverGroup(registry.observers(), self._name, self._server_name)
+        elections, multicasts = registry.names("election"), registry.names("multicast")
         self._plan = Plan(
             settings=Settings(
-                self._name, self._server_name, expect or 0, _label_of(election), preempt
+                self._name,
+                self._server_name,
+                expect or 0,
+                _label_of(election, elections, registry.election),
+                preempt,
+                multicast_label=_label_of(multicast, multicasts, registry.multicast),
+                elections=elections,
+                multicasts=multicasts,
             ),
             config=self._config,
             data_dir=Path(data_dir),
@@ -430,11 +438,15 @@ class Cluster:
         )
 
 
-def _label_of(election: str | ElectionFactory) -> str:
-    """Return the label for election messages, which is the same on all servers."""
-    if isinstance(election, str):
-        return election
-    return str(getattr(election, "__qualname__", type(election).__qualname__))
+def _label_of(choice: object, names: Iterable[str], factory_of: Callable[[str], object]) -> str:
+    """Return the name by which servers recognize that they use the same plugin.
+
+    A factory has the name under which it is registered, or else its name in Python.
+    """
+    if isinstance(choice, str):
+        return choice
+    unregistered = str(getattr(choice, "__qualname__", type(choice).__qualname__))
+    return next((name for name in names if factory_of(name) == choice), unregistered)
 
 
 Server = Cluster

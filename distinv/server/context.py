@@ -34,6 +34,12 @@ class Settings:
     """Time when this server last archived a rolled-back data directory, or 0 if there is no such
     archive.
     """
+    multicast_label: str = "fanout"
+    """Name of the multicast. Servers that use the same name can read each other's multicasts."""
+    elections: tuple[str, ...] = ()
+    """Names of the registered elections."""
+    multicasts: tuple[str, ...] = ()
+    """Names of the registered multicasts."""
 
 
 def plugin_random(random: Random) -> Random:

@@ -62,6 +62,7 @@ class Control:
         self.disk: DiskSpace | None = None
         """Disk space of this server. The driver updates this value."""
         self.snapshot_problem: Callable[[], str] = str
+        self.multicast_failed = False
 
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
         machine = self._permissions.machine  # A snapshot may have replaced the original machine.
@@ -74,6 +75,7 @@ class Control:
             snapshot_problem=self.snapshot_problem(),
             protocol=protocol,
             holdouts=tuple(self._describe_holdouts()) if protocol < self._node.protocol else (),
+            multicast_failed=self.multicast_failed,
         )
 
     def _describe_holdouts(self) -> Iterator[str]:

@@ -20,7 +20,6 @@ from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import Multicaster
 from distinv.transport.api import Address
 from distinv.wire.batch import Revocation
-from distinv.wire.codec import encode
 from distinv.wire.messages import Append, PullReply
 
 
@@ -63,12 +62,7 @@ class Effects:
     def _multicast(self, effect: events.MulticastMessage, now: int) -> None:
         peers, message = effect.peers, effect.message
         assert isinstance(message, Append), "only Append messages are multicast"
-        if self.multicaster.strategy is not None:
-            self.multicaster.send(peers, message, now)
-        else:  # Without a strategy, send over the links.
-            body = encode(message)
-            for peer in peers:
-                self.context.endpoint.send(peer, body, now)
+        self.multicaster.send(peers, message, now)
 
     def _send_entries(self, effect: events.SendEntries, now: int) -> None:
         node, limit = self.context.node, self.context.limits.pull_bytes

@@ -127,12 +127,13 @@ class Engine:
             multicast(
                 MulticastContext(self_id, plugin_random(random), timing, limits, group_bytes)
             ),
+            name=settings.multicast_label,
             endpoint=endpoint,
             group=group,
             timing=timing,
             limits=limits,
             deliver=lambda source, append, now: self._step(events.Received(source, append), now),
-            reset_links=lambda now: self._router.reset_links(now),
+            on_failed=self._on_multicast_failed,
             log=self._lines.append,
         )
         if self.multicaster.strategy is not None:
@@ -153,6 +154,8 @@ class Engine:
             boot=endpoint.boot,
         )
         self.node = node = backend.make_node(startup)
+        if self.multicaster.strategy is not None:
+            node.multicast = self.multicaster.name
         current = node.membership.current()
         endpoint.cluster_id = ClusterId(current.cluster_id if current is not None else 0)
         self._context = context = Context(
@@ -500,6 +503,11 @@ class Engine:
         }
 
     # --- callbacks for the components ---------------------------------------------------------
+
+    def _on_multicast_failed(self, now: int) -> None:
+        self.node.multicast = ""
+        self.control.multicast_failed = True
+        self._router.reset_links(now)
 
     def _update_leadership_view(self) -> None:
         """Refresh `client_handler.view` if it is stale. One refresh serves all the requests in a

@@ -5,9 +5,15 @@ may have been lost, so the adapter also resets this server's links, which makes 
 each server's log position again. From then on, each peer gets its messages over its own link, in
 order and without gaps.
 
-A server with a disabled plugin can still follow a leader. If the leader uses "fanout" or "group",
-its messages can be read without a plugin. If it uses another strategy, the server misses the
-multicast messages, but the leader notices the lag and resends the entries.
+Servers may use different strategies, so each follower names its own in every `HeartbeatAck`.
+
+Invariant: a peer is passed to the strategy only if, since its link was last reset, its latest
+report named the same strategy. Every other peer gets a plain `Append` over its link, which any
+server can read. A server before protocol 3 reports no name, and counts as using the same strategy
+until it misses entries.
+
+Safety does not depend on this choice. If a message is lost or overtaken when a peer changes paths,
+the follower rejects the next one, and the leader resends the entries.
 """
 
 from __future__ import annotations
@@ -33,7 +39,7 @@ from distinv.multicast.api import (
 from distinv.transport.api import Address
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Endpoint, Incoming
-from distinv.wire.messages import Append, AppendAck, MulticastBody
+from distinv.wire.messages import Append, AppendAck, AppendMismatch, HeartbeatAck, MulticastBody
 
 WRAPPING_BYTES = len(encode(MulticastBody(bytes(1 << 16)))) - (1 << 16)
 """Number of bytes that encoding adds to a multicast body."""
@@ -43,6 +49,8 @@ _ACTIONS_MAX = 1_000_000
 enough to send every segment of the largest message to every peer.
 """
 _LEVELS = ("debug", "info", "warning", "error")
+_NAME_CHARS_MAX = 64
+"""Maximum length of a reported name, so that a `HeartbeatAck` fits in the smallest datagram."""
 
 
 class Multicaster:
@@ -52,14 +60,19 @@ class Multicaster:
         self,
         strategy: Multicast,
         *,
+        name: str,
         endpoint: Endpoint,
         group: Address | None,
         timing: Timing,
         limits: Limits,
         deliver: Callable[[NodeId, Append, int], None],
-        reset_links: Callable[[int], None],
+        on_failed: Callable[[int], None],
         log: Callable[[events.LogMessage], None],
     ) -> None:
+        """`on_failed(now)` is called if the strategy is disabled, and must reset the links."""
+        self.name = name[-_NAME_CHARS_MAX:]
+        self._reported: dict[NodeId, str | None] = {}
+        """The latest `HeartbeatAck.multicast` from each connected peer."""
         self.strategy: Multicast | None = None if isinstance(strategy, OnlyLinks) else strategy
         """The multicast strategy, or None if messages are sent directly over the links.
 
@@ -69,15 +82,13 @@ class Multicaster:
         self.uses_group = group is not None and getattr(strategy, "uses_group", True)
         """Whether the strategy sends to a group that receivers must join."""
         self._ack_strategy = strategy if isinstance(strategy, Acknowledged) else None
-        self.wants_acks = self._ack_strategy is not None
-        """Whether the strategy needs to be notified of acknowledgements."""
         self._stability = Stability()
         self._endpoint = endpoint
         self._group = group
         self._body_bytes_max = limits.message_bytes - WRAPPING_BYTES
         self._pause_us = timing.link_ack_us
         self._deliver = deliver
-        self._reset_links = reset_links
+        self._on_failed = on_failed
         self._log = log
         self._called_at = -1
         """Time of the last `on_deadline` call to the strategy."""
@@ -89,11 +100,26 @@ class Multicaster:
     # --- calls from the engine -----------------------------------------------------------------
 
     def send(self, peers: Sequence[NodeId], message: Append, now: int) -> None:
-        body, strategy = encode(message), self.strategy
-        assert strategy is not None, "send() requires a multicast strategy"
-        if self._ack_strategy is not None:
-            self._stability.on_sent(message)
-        self._call_strategy(lambda: strategy.on_send(peers, body, now), now)
+        body = encode(message)
+        if self.strategy is not None:
+            self._send_with(self.strategy, peers, message, body, now)
+        else:
+            for peer in peers:
+                self._endpoint.send(peer, body, now)
+
+    def _send_with(
+        self, strategy: Multicast, peers: Sequence[NodeId], message: Append, body: bytes, now: int
+    ) -> None:
+        audience = []
+        for peer in peers:
+            if self._reported.get(peer, "") in (self.name, None):
+                audience.append(peer)
+            else:
+                self._endpoint.send(peer, body, now)
+        if audience:
+            if self._ack_strategy is not None:
+                self._stability.on_sent(message)
+            self._call_strategy(lambda: strategy.on_send(tuple(audience), body, now), now)
 
     def receive(self, incoming: Incoming, body: bytes, now: int) -> None:
         """Handle a peer's multicast message. It arrived over the link if `incoming.fresh` is true,
@@ -105,12 +131,23 @@ class Multicaster:
         elif incoming.fresh and not self.failed_in_turn:
             self._deliver_body(incoming.peer, body, now)
 
-    def on_ack(self, peer: NodeId, ack: AppendAck, now: int) -> None:
+    def observe(self, peer: NodeId, message: object, now: int) -> None:
+        """Learn from a peer's message to the core which strategy it uses and what it received."""
+        if type(message) is AppendAck:
+            self._on_ack(peer, message, now)
+        elif type(message) is HeartbeatAck:
+            if message.multicast is not None or peer not in self._reported:
+                self._reported[peer] = message.multicast
+        elif type(message) is AppendMismatch and self._reported.get(peer, "") is None:
+            self._reported[peer] = ""  # The peer may be unable to read the strategy's messages.
+
+    def _on_ack(self, peer: NodeId, ack: AppendAck, now: int) -> None:
         ack_strategy = self._ack_strategy
         if ack_strategy is not None and (count := self._stability.on_ack(ack)):
             self._call_strategy(lambda: ack_strategy.on_acknowledged(peer, count, now), now)
 
     def on_peer_lost(self, peer: NodeId, now: int) -> None:
+        self._reported.pop(peer, None)  # The peer may have restarted with another strategy.
         strategy = self.strategy
         if strategy is not None:
             self._call_strategy(lambda: strategy.on_peer_lost(peer, now), now)
@@ -209,7 +246,7 @@ class Multicaster:
             "will send over its links instead until it is restarted"
         )
         self._log(events.LogMessage("error", text, error))
-        self._reset_links(now)
+        self._on_failed(now)
 
 
 # --- stability --------------------------------------------------------------------------------

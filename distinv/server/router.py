@@ -103,8 +103,8 @@ class Router:
             return
         if self.context.node.bootstrap is None or self._participates(incoming, type(message)):
             self.context.step(events.Received(incoming.peer, message), now)
-            if self.multicaster.wants_acks and type(message) is messages.AppendAck:
-                self.multicaster.on_ack(incoming.peer, message, now)
+            if self.multicaster.strategy is not None:
+                self.multicaster.observe(incoming.peer, message, now)
 
     def on_heartbeat(self, incoming: Incoming, message: messages.Heartbeat, now: int) -> None:
         self.on_core_message(incoming, message, now)

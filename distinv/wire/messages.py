@@ -304,6 +304,11 @@ class HeartbeatAck(_Message, frozen=True, tag=21):
     """The newest protocol version that the sender supports."""
     abstains: bool = False
     """Whether the sender was removed on request, and so must not be promoted automatically."""
+    multicast: Text | None = None
+    """Name of the sender's multicast strategy, or empty if the sender uses only its links.
+
+    Servers before protocol 3 omit this field.
+    """
 
 
 class BallotRejected(_Message, frozen=True, tag=22):
@@ -700,6 +705,14 @@ class StatusReply(_Message, frozen=True, tag=62):
 
     Only a server that accepts commands reports them.
     """
+    multicast: Text = ""
+    """Name of the selected multicast. Servers before protocol 3 omit this and the later fields."""
+    multicast_failed: bool = False
+    """Whether that multicast has been disabled after an error."""
+    elections: Annotated[tuple[Text, ...], _MANY] = ()
+    """Names of the elections that are registered on the server."""
+    multicasts: Annotated[tuple[Text, ...], _MANY] = ()
+    """Names of the multicasts that are registered on the server."""
 
 
 class EndSession(_Message, frozen=True, tag=63):

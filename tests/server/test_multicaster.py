@@ -14,7 +14,7 @@ from distinv.multicast.api import Deliver, Group, LogMessage, MulticastAction, U
 from distinv.server.multicaster import Multicaster
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Incoming
-from distinv.wire.messages import Append, MulticastBody, Ping
+from distinv.wire.messages import Append, AppendMismatch, HeartbeatAck, MulticastBody, Ping
 
 PEER, OTHER = NodeId(2), NodeId(3)
 PEERS = (PEER, OTHER)
@@ -62,14 +62,21 @@ class Harness:
         """Number of times that the links were reset."""
         self.multicaster = Multicaster(
             self.script,
+            name="script",
             endpoint=self,  # type: ignore[arg-type]
             group=("239.255.0.1", 4745),
             timing=Timing(),
             limits=Limits(),
             deliver=self._deliver,
-            reset_links=self._reset_links,
+            on_failed=self._reset_links,
             log=self.logged.append,
         )
+        for peer in PEERS:
+            self.report(peer, "script")
+
+    def report(self, peer: NodeId, multicast: str | None) -> None:
+        ack = HeartbeatAck(Ballot(5, PEER), 0, 0, 0, 0, multicast=multicast)
+        self.multicaster.observe(peer, ack, 0)
 
     def send(self, to: NodeId, body: bytes, now: int) -> None:
         self.sent.append((to, decode_untrusted(body)))
@@ -102,6 +109,34 @@ def test_multicast_actions_are_executed_in_order() -> None:
     assert harness.sent == [(PEER, MulticastBody(b"x")), (group, MulticastBody(b"y"))]
     assert harness.delivered == [(OTHER, 1)]
     assert harness.logged == [events.LogMessage("info", "the network carries it")]
+
+
+@pytest.mark.parametrize(
+    ("history", "over_link"),
+    [
+        ("lost", True),
+        ("other", True),
+        ("other script", False),
+        ("mismatch", False),
+        ("lost unnamed", False),
+        ("lost unnamed mismatch unnamed", True),
+        ("lost unnamed mismatch lost unnamed", False),
+    ],
+)
+def test_peer_is_served_over_its_link_unless_it_uses_the_strategy(
+    history: str, over_link: bool
+) -> None:
+    harness = Harness(lambda: ())
+    for event in history.split():
+        if event == "lost":
+            harness.multicaster.on_peer_lost(PEER, 0)
+        elif event == "mismatch":
+            harness.multicaster.observe(PEER, AppendMismatch(Ballot(5, PEER), 2, 1), 0)
+        else:
+            harness.report(PEER, None if event == "unnamed" else event)
+    harness.multicaster.send([PEER], append(5), 0)
+    assert harness.sent == ([(PEER, append(5))] if over_link else [])
+    assert ("send" in harness.script.asked) != over_link
 
 
 FAILURES: list[Callable[[], Any]] = [
