@@ -23,7 +23,7 @@ from distinv.model import (
 )
 from distinv.testing.processes import ServerStatus
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "examples"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "examples" / "scenarios"))
 
 from books import OPENING, Books, OrderResult, digest_of
 from retail_data import Movement

@@ -1,4 +1,4 @@
-"""Small runs of every example, with real server processes."""
+"""Small runs of every scenario, with real server processes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ import pytest
 from distinv.testing.processes import ServerProcesses
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "examples"))
+sys.path.insert(0, str(ROOT / "examples" / "scenarios"))
 
 import abandoned_carts  # noqa: E402
 import flash_sale  # noqa: E402
@@ -42,6 +42,7 @@ RunExample = Callable[..., dict[str, Any]]
 
 
 def command(script: str, *arguments: object) -> list[str]:
+    """Return a command that runs a scenario through its link in `examples/`."""
     return [sys.executable, str(ROOT / "examples" / script), *map(str, arguments)]
 
 

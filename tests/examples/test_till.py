@@ -23,7 +23,7 @@ from distinv.errors import (
 from distinv.model import Receipt, Reservation, datetime_of
 from distinv.testing import MemoryCluster
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "examples"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "examples" / "scenarios"))
 
 import till
 

@@ -14,7 +14,7 @@ from distinv.api.store import InventoryStore
 from distinv.errors import InsufficientStock
 
 ROOT = Path(__file__).parent.parent.parent
-sys.path.insert(0, str(ROOT / "examples"))
+sys.path.insert(0, str(ROOT / "examples" / "scenarios"))
 
 import retail_data  # noqa: E402
 from retail_data import InvoiceLine, Movement  # noqa: E402

@@ -1,0 +1,47 @@
+"""One server of a cluster. Start three, each in its own terminal, and stop them with Ctrl-C.
+
+    python node.py node-1
+    python node.py node-2
+    python node.py node-3
+
+The servers find each other without configuration. To use several machines, create a key with
+`distinv keygen` and set DISTINV_KEY to its path.
+"""
+
+import argparse
+import logging
+import os
+import signal
+import sys
+
+import anyio
+
+from distinv import Cluster, DistinvError
+
+CLUSTER = os.environ.get("DISTINV_CLUSTER", "shop")
+
+
+async def stop_on_signal(cluster: Cluster) -> None:
+    with anyio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+        async for _ in signals:
+            await cluster.stop()  # A leader transfers its leadership first.
+
+
+async def main(data_dir: str, expect: int) -> None:
+    cluster = Cluster(CLUSTER, data_dir=data_dir, expect=expect)
+    async with cluster, anyio.create_task_group() as tasks:
+        tasks.start_soon(stop_on_signal, cluster)
+        await cluster.serve()
+        tasks.cancel_scope.cancel()
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description="Run one server of a cluster.")
+    parser.add_argument("data_dir", help="directory for this server's data")
+    parser.add_argument("--expect", type=int, default=3, help="servers in a new cluster")
+    options = parser.parse_args()
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    try:
+        anyio.run(main, options.data_dir, options.expect)
+    except* DistinvError as errors:
+        sys.exit(str(errors.exceptions[0]))

@@ -1,0 +1,140 @@
+"""Tests that each short example works when it is copied alone into an empty directory."""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+EXAMPLES = ROOT / "examples"
+PROGRAMS = ["node", "async_till", "blocking_till", "watcher", "checkout"]
+PLUGINS = {
+    "lowest_id_election": "somebody_alive and 5-0.1",
+    "zlib_multicast": "any_size or garbage_does_no_harm",
+    "mdns_discovery": "client_is_heard and trio",
+    "unix_transport": "asyncio and (intact or closing or explicit_port)",
+}
+"""Each plugin, with the part of its conformance suite that runs outside the sweeps."""
+SHORT = [EXAMPLES / f"{name}.py" for name in PROGRAMS]
+SHORT += [EXAMPLES / "plugins" / f"{name}.py" for name in PLUGINS]
+MAX_WAIT_S = 200
+
+
+@contextmanager
+def copied(directory: Path, cluster: str, name: str, *arguments: str) -> Iterator[subprocess.Popen]:
+    """Start a program in a directory of its own, and kill it at the end of the block."""
+    (directory / name).mkdir(exist_ok=True)
+    shutil.copy(EXAMPLES / f"{name}.py", directory / name)
+    with subprocess.Popen(
+        [sys.executable, f"{name}.py", *arguments],
+        cwd=directory / name,
+        env=dict(os.environ, DISTINV_CLUSTER=cluster, PYTHONPATH=str(ROOT)),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    ) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def output_of(process: subprocess.Popen, status: int = 0) -> str:
+    output, _ = process.communicate(timeout=MAX_WAIT_S)
+    assert (process.returncode, "Traceback" in output) == (status, False), output
+    return output
+
+
+def test_copied_programs_work_together(tmp_path: Path) -> None:
+    cluster = f"shop-{secrets.token_hex(4)}"
+    with ExitStack() as stack:
+
+        def start(name: str, *arguments: str) -> subprocess.Popen:
+            return stack.enter_context(copied(tmp_path, cluster, name, *arguments))
+
+        node = start("node", "data", "--expect", "1")
+        watcher = start("watcher")
+        concurrent = start("async_till", "a", "b", "c", "--mugs", "40")
+        blocking = start("blocking_till", "d", "--plates", "101")
+        checkout = start("checkout", "e")
+
+        output = output_of(concurrent)
+        assert (output.count(": sold"), output.count(": rejected")) == (2, 1)
+        assert output.endswith("20 mugs are left\n")
+        assert "100 available" in output_of(blocking, status=1)
+        output = output_of(checkout)
+        assert "parcel 1: the order is committed, shipped so far: {'BULB': 4}" in output
+        assert "parcel 2: the order is fulfilled" in output
+        assert output.endswith("98 lamps are left\n")
+
+        again, blocking = start("checkout", "e"), start("blocking_till", "f", "--plates", "6")
+        assert output_of(again).endswith("98 lamps are left\n")
+        assert output_of(blocking).endswith("f: sold\n94 plates are left\n")
+        assert "ship PLATE: 94 available\n" in watcher.stdout
+
+        assert (tmp_path / "watcher" / "watcher.token").exists()
+        node.send_signal(signal.SIGTERM)
+        output_of(node)
+
+
+def run_suites(directory: Path, selection: dict[str, str]) -> None:
+    """Copy plugins with their tests, and run the selected tests in one pytest process."""
+    for name in selection:
+        (directory / name).mkdir()
+        for file in (f"{name}.py", f"test_{name}.py"):
+            shutil.copy(EXAMPLES / "plugins" / file, directory / name)
+    chosen = " or ".join(f"({name} and ({part}))" for name, part in selection.items())
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-v", "-Werror", "-panyio.pytest_plugin", "-k", chosen],
+        cwd=directory,
+        env=dict(os.environ, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1", PYTHONPATH=str(ROOT)),
+        capture_output=True,
+        text=True,
+        timeout=MAX_WAIT_S,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert set(re.findall(r"^(\w+)/.* PASSED", done.stdout, re.MULTILINE)) == set(selection)
+
+
+def test_copied_plugins_pass_a_part_of_their_suites(tmp_path: Path) -> None:
+    run_suites(tmp_path, PLUGINS)
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("name", PLUGINS)
+def test_copied_plugin_passes_its_suite(name: str, tmp_path: Path) -> None:
+    # The mDNS plugin is slow and works in threads, so one event loop is enough.
+    run_suites(tmp_path, {name: "trio" if name == "mdns_discovery" else "test"})
+
+
+@pytest.mark.parametrize("path", SHORT, ids=lambda path: path.stem)
+def test_example_is_short_and_imports_only_public_names(path: Path) -> None:
+    source = path.read_text("utf-8")
+    assert 15 <= len(source.splitlines()) <= 80
+    public = set(re.findall(r"^[\w.]+", (ROOT / "docs/public-api.txt").read_text("utf-8"), re.M))
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.ImportFrom) and node.module.startswith("distinv"):
+            assert not node.module.startswith("distinv.testing")
+            assert {f"{node.module}.{each.name}" for each in node.names} <= public
+
+
+def test_every_scenario_also_runs_from_its_released_path() -> None:
+    """Python resolves the link, so a script still finds the helper modules beside it."""
+    scripts = [
+        path
+        for path in (EXAMPLES / "scenarios").glob("*.py")
+        if 'if __name__ == "__main__"' in path.read_text("utf-8")
+    ]
+    assert len(scripts) == 13
+    assert [(EXAMPLES / path.name).resolve() for path in scripts] == [p.resolve() for p in scripts]
