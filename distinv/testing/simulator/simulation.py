@@ -227,7 +227,8 @@ class Simulation:
     def _acquainted(self) -> object:
         """Identify the running server processes, as the `History.acquainted` callback.
 
-        Return None if some running server has not yet received a beacon from every cluster member.
+        Return None if some running server lacks a beacon from, or a handshake with, a cluster
+        member. A beacon alone does not prove the member's protocol version.
         """
         servers = (*self.servers, *self.copies)
         engines = [server.engine for server in servers if server.engine is not None]
@@ -236,8 +237,9 @@ class Simulation:
             members.update(engine.node.voters, getattr(engine.node.role, "peers", ()))
         for engine in engines:
             name_of = engine.peers.announcer.server_list.name_of
-            if any(name_of(member) is None for member in members - {engine.self_id}):
-                return None
+            for member in sorted(members - {engine.self_id}):
+                if name_of(member) is None or not engine.endpoint.protocol_of(member):
+                    return None
         return [(server.boot, server.engine is None) for server in servers]
 
     def _prepare(self) -> None:
