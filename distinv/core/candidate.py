@@ -294,6 +294,8 @@ class Candidate:
         if reply.after != node.log.position(self._try_after):
             return  # This is the reply to an earlier request.
         if not reply.entries and reply.base > self._try_after:
+            # A snapshot can take minutes, so ask the source to lead. Fetch one in case it cannot.
+            node.send(source, NominateHint(node.election_adapter.label))
             node.emit(FetchSnapshot(source))
             self._give_up(
                 f"{node.name_of(source)} has compacted the missing entries, so a snapshot is needed"

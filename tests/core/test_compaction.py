@@ -189,6 +189,16 @@ def test_candidate_missing_compacted_entries_fetches_a_snapshot() -> None:
     assert cluster.run(2_000, lambda: cluster.leader is not None)
 
 
+def test_candidate_that_needs_a_snapshot_lets_its_source_lead() -> None:
+    cluster, leader = short()
+    leader.crash()
+    cluster.heal()
+    cluster[3].node.become_candidate("requested by the test", cluster[3].node.leader_ballot)
+    cluster[3].turn()
+    assert cluster.run(2_000, lambda: "elected leader" in cluster[2].log_lines[-1])
+    assert any("nominates this server" in text for text in cluster[2].log_lines)
+
+
 def test_installing_a_snapshot_ends_a_campaign() -> None:
     cluster, leader = short()
     cluster[3].node.become_candidate("requested by the test", Ballot(1, A))
