@@ -402,7 +402,7 @@ class Endpoint:
             self._drop_links(peer, "forgotten")
             peer.seal = self._sender_auth[0]  # Its key may have changed in the meantime.
         if result in (HandshakeResult.ADOPTED, HandshakeResult.RESTARTED):
-            peer.on_connected(address, now)
+            peer.on_connected(address, now, restarted=result is HandshakeResult.RESTARTED)
             peer.seal = self._sender_auth[0]
             self._peers.move_to_end(peer.id)
             self.events.append(PeerSeen(peer.id, address))

@@ -206,9 +206,10 @@ class Peer:
             self._hello_attempts = 0
             self.hello_at = now + self._context.timing.link_retransmit_us
 
-    def on_connected(self, address: Address, now: int) -> None:
-        """Complete a handshake, which began at about `seen_at`."""
-        self._sender.estimate(now - self.seen_at)
+    def on_connected(self, address: Address, now: int, *, restarted: bool) -> None:
+        """Complete a handshake. Only the first one began at about `seen_at`."""
+        if not restarted:
+            self._sender.estimate(now - self.seen_at)
         self.found(address)
         self.seen_at = now
 

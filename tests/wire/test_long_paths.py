@@ -44,3 +44,17 @@ def test_waiting_for_a_peer_to_start_does_not_slow_down_repairs() -> None:
     network.faults = clean
     network.run(SECOND // 20)
     assert b.bodies == [b"order"]
+
+
+def test_downtime_of_a_restarted_peer_does_not_slow_down_repairs() -> None:
+    network = Network(1)
+    a, _ = pair(network)
+    network.run(SECOND // 3)
+    b = network.host(2)
+    b.connect_to(a)
+    network.run(SECOND // 20)
+    network.faults, clean = Faults(loss_percent=100), network.faults
+    a.send(b, b"order")
+    network.faults = clean
+    network.run(SECOND // 20)
+    assert b.bodies == [b"order"]
