@@ -83,6 +83,7 @@ class RandomCommands:
                 *[lambda: calls.reverse(earlier, {sku: 1}, **where, **about)] * 3,
                 lambda: calls.record_count(count, lines, add=True),
                 lambda: calls.remove_from_count(count, [sku]),
+                lambda: calls.apply_count(count, if_version=earlier),
                 lambda: calls.put_item(sku, barcodes=pick([[], ["1"], ["1", "2"]])),
             ]
         return pick(builders)()

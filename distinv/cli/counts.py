@@ -19,7 +19,7 @@ from distinv.cli.inventory import (
     show,
     show_receipt,
 )
-from distinv.cli.options import Commands, add_client, count, with_client
+from distinv.cli.options import Commands, add_client, count, whole, with_client
 from distinv.cli.output import show_lines
 from distinv.cli.times import exact_time
 from distinv.errors import InsufficientStock
@@ -99,6 +99,9 @@ def add_to(commands: Commands) -> None:
         action="store_true",
         help="if less stock was counted than is reserved, release uncommitted reservations, "
         "newest first",
+    )
+    applied.add_argument(
+        "--if-version", type=whole, help="require the stocktake to have this version"
     )
     add_metadata(applied)
     discarded = add_command(
@@ -180,7 +183,10 @@ def _apply(options: argparse.Namespace) -> int:
         receipt = with_client(
             options,
             lambda client: client.apply_count(
-                options.count, on_shortage=on_shortage, **metadata_of(options)
+                options.count,
+                on_shortage=on_shortage,
+                if_version=options.if_version,
+                **metadata_of(options),
             ),
         )
     except InsufficientStock as rejection:

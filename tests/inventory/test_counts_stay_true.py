@@ -18,6 +18,7 @@ from distinv import (
     NotFound,
     Receipt,
     Reservation,
+    StaleVersion,
     calls,
 )
 from distinv.model import datetime_of
@@ -293,3 +294,36 @@ def test_commitments_are_blamed_only_if_there_are_some(shop: CheckedStore) -> No
     shop.reserve({"B": 4}, commit=True)
     with pytest.raises(CountBelowCommitted):
         counted(shop, B=3)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda store, count: store.record_count(count, {"A": 1}, add=True),
+        lambda store, count: store.remove_from_count(count, ["A"]),
+        lambda store, count: counted(store, A=3),
+        lambda store, count: store.set_on_hand("A", 3, force=True),
+    ],
+)
+def test_stocktake_that_changed_after_its_review_is_not_applied(store: CheckedStore, change):
+    store.put_item("A")
+    store.receive({"A": 10})
+    seen = store.get_count(recorded(store, A=8))
+    change(store, seen)
+    before = store.level("A").on_hand
+    with pytest.raises(StaleVersion, match="Review it again") as caught:
+        store.apply_count(seen, if_version=seen.version)
+    assert store.level("A").on_hand == before
+    assert caught.value.current == store.get_count(seen).version
+    store.apply_count(seen, if_version=store.get_count(seen).version)
+    assert store.get_count(seen).state == "applied"
+
+
+def test_sales_do_not_outdate_the_review_of_a_stocktake(store: CheckedStore):
+    store.put_item("A")
+    store.receive({"A": 10})
+    seen = store.get_count(recorded(store, A=8))
+    store.purchase({"A": 1})
+    first = store.apply_count(seen, if_version=seen.version, idempotency_key="k")
+    assert store.apply_count(seen, if_version=seen.version, idempotency_key="k").seq == first.seq
+    assert store.level("A").on_hand == 7

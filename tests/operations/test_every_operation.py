@@ -276,7 +276,7 @@ async def by_route(http, name, arguments):
     first = next(iter(calls.BUILDERS[name].__code__.co_varnames))
     path = route.path.format_map({part: sent.pop(first) for part in route.parts})
     query = {each: sent.pop(each) for each in getattr(route.query, "__struct_fields__", ())}
-    version = sent.pop("if_version", None)
+    version = sent.pop("if_version", None) if route.compares else None
     headers = {"If-Match": f'"{version}"'} if version else {}
     if version == 0:
         headers = {"If-None-Match": "*"}

@@ -349,10 +349,14 @@ async def test_uncounted_items_can_be_counted_as_none(shop):
     assert [row["Difference"] for row in await download(shop, "stocktake", "id=1")] == [-0.5, -4]
 
 
+def apply_address(html):
+    return re.search(r'action="([^"]*version=[^"]*)"', html)[1].replace("&amp;", "&")
+
+
 async def test_only_the_reviewed_differences_are_applied(shop):
     async def review():
         html = await shop.text(REVIEW)
-        return facts(html), re.search(r'name="shown" value="(\w+)"', html)[1]
+        return facts(html), apply_address(html)
 
     await shop.client.execute([calls.put_item("CUP"), calls.put_item("SALT", unit="kg", scale=1)])
     lines = {"MUG": 1, "CUP": 3, "FLOUR": 250, "SALT": 5}
@@ -360,18 +364,18 @@ async def test_only_the_reviewed_differences_are_applied(shop):
     totals, shown = await review()
     assert [value for _, value in totals] == ["4", "−1 (+3, −4)", "+0.75 kg"]
     await shop.post(COUNT, code="MUG")
-    assert b"have changed" in (await shop.post(REVIEW, action="apply", shown=shown)).body
+    assert b"have changed" in (await shop.post(shown, action="apply")).body
     assert await shop.client.available("MUG") == 5
     _, shown = await review()
     for _ in range(2):
-        done = await shop.post(REVIEW, action="apply", shown=shown, key="a")
-        assert "differs" not in done.headers["location"]
+        done = await shop.post(shown, action="apply", key="a")
+        assert done.status == 303
     assert await shop.client.available("MUG") == 2
 
 
-async def test_scan_at_the_moment_of_applying_is_reported(shop, monkeypatch):
+async def test_scan_at_the_moment_of_applying_prevents_the_booking(shop, monkeypatch):
     await shop.client.open_count()
-    shown = re.search(r'name="shown" value="(\w+)"', await shop.text(REVIEW))[1]
+    shown = apply_address(await shop.text(REVIEW))
     apply = type(shop.client).apply_count
 
     async def after_a_scan(client, *args, **options):
@@ -379,8 +383,28 @@ async def test_scan_at_the_moment_of_applying_is_reported(shop, monkeypatch):
         return await apply(client, *args, **options)
 
     monkeypatch.setattr(type(shop.client), "apply_count", after_a_scan)
-    done = await shop.post(REVIEW, action="apply", shown=shown)
-    assert "at the same moment" in await shop.text(done.headers["location"])
+    done = await shop.post(shown, action="apply")
+    assert b"have changed" in done.body
+    assert await shop.client.available("MUG") == 5
+
+
+async def test_review_is_compared_on_servers_that_cannot_check_the_version(shop, monkeypatch):
+    await shop.client.open_count()
+    apply = type(shop.client).apply_count
+
+    async def without_version(client, *args, if_version=None, **options):
+        if if_version is not None:
+            raise VersionMismatch("Upgrade the servers.")
+        return await apply(client, *args, **options)
+
+    monkeypatch.setattr(type(shop.client), "apply_count", without_version)
+    outdated = apply_address(await shop.text(REVIEW))
+    await shop.post(COUNT, code="MUG")
+    assert b"have changed" in (await shop.post(outdated, action="apply")).body
+    shown = apply_address(await shop.text(REVIEW))
+    for _ in range(2):
+        assert (await shop.post(shown, action="apply", key="a")).status == 303
+    assert await shop.client.available("MUG") == 1
 
 
 # --- Rights and text --------------------------------------------------------------------------

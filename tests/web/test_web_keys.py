@@ -173,10 +173,10 @@ async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, field
         await anyio.sleep(3)
 
 
-async def test_reviewed_stocktake_keeps_its_key_if_it_cannot_be_compared(shop, key):
+async def test_reviewed_stocktake_keeps_its_key_without_a_quorum(shop, key):
     await lose_quorum(shop)
-    page = await post(shop, "/ui/stocktake?id=1", {"action": "apply", "shown": "0", "key": key})
-    assert page.status == 503  # The command has not been sent.
+    page = await post(shop, "/ui/stocktake?id=1&version=1", {"action": "apply", "key": key})
+    assert page.status == 504
     assert page.body.count(f'name="key" value="{key}"'.encode()) == 1
 
 

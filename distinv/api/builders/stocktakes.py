@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Literal, Unpack
 
 from distinv.api.arguments import (
+    exact_int,
     flag,
     id_of,
     metadata_of,
@@ -106,6 +107,7 @@ def apply_count(
     count: int | Count,
     *,
     on_shortage: Literal["reject", "release_held"] = "reject",
+    if_version: int | None = None,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
     """Finish a stocktake, and correct the stock by the differences that it found.
@@ -119,6 +121,8 @@ def apply_count(
         on_shortage: Action if too few units would remain for the held reservations. "reject"
             rejects the command. "release_held" releases held reservations, newest first, until the
             rest are covered.
+        if_version: Apply the stocktake only if it has this version. Pass the `version` that
+            `get_count` returned, to apply exactly the lines that you have reviewed.
         **options: See `CommandOptions`.
 
     Returns:
@@ -128,7 +132,8 @@ def apply_count(
         InsufficientStock: Too few units would remain for the held reservations, and `on_shortage`
             is "reject". Or more units of a SKU have left since the count than were counted.
         CountBelowCommitted: Too few units would remain for the committed reservations.
-        StaleVersion: An item's unit or scale has changed since it was counted.
+        StaleVersion: The stocktake's version differs from `if_version`, or an item's unit or scale
+            has changed since it was counted.
         UnknownItem: An item has been deleted since it was counted.
         UnknownLocation: The stocktake's location has been deleted.
         UnknownCount: The stocktake does not exist.
@@ -138,9 +143,10 @@ def apply_count(
         raise InvalidRequest(
             f"on_shortage must be 'reject' or 'release_held', not {on_shortage!r:.60}."
         )
-    operation = commands.ApplyCount(
-        id_of(count), on_shortage == "release_held", metadata_of(options)
-    )
+    number, release_held, about = id_of(count), on_shortage == "release_held", metadata_of(options)
+    operation: commands.Operation = commands.ApplyCount(number, release_held, about)
+    if (version := exact_int(if_version)) is not None:
+        operation = commands.ApplyCountIfUnchanged(number, release_held, version, about)
     return call_of(operation, options, receipt_of)
 
 

@@ -37,6 +37,7 @@ from distinv.inventory.protocol.commands import (
     ORDERS_SINCE,
     AddToCount,
     ApplyCount,
+    ApplyCountIfUnchanged,
     DiscardCount,
     OpenCount,
     RecordCount,
@@ -46,6 +47,7 @@ from distinv.inventory.protocol.outcomes import (
     CountLineRow,
     CountRow,
     CountState,
+    CurrentVersion,
     ReservationRow,
     ShortageRow,
     Shortages,
@@ -138,9 +140,11 @@ def _remove_from_count(transaction: Transaction, operation: RemoveFromCount) -> 
     transaction.record(operation.kind, operation.about, subject=part)
 
 
-@applies(ApplyCount)
-def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
+def _apply_count(transaction: Transaction, operation: ApplyCount | ApplyCountIfUnchanged) -> None:
     row = _find(transaction, operation.count)
+    if isinstance(operation, ApplyCountIfUnchanged) and operation.if_version != row.version:
+        values = row.id, row.version, operation.if_version
+        raise OperationRejected(Reason.COUNT_VERSION, *values, detail=CurrentVersion(row.version))
     level = transaction.tables.level
     applied = {level(line.sku, row.location): line for line in row.lines if not line.superseded}
     changes = [(cell, line.counted - line.expected) for cell, line in applied.items()]
@@ -168,6 +172,10 @@ def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
     subject = msgspec.structs.replace(ended, lines=superseded)
     transaction.record(operation.kind, operation.about, shifts, subject)
     _settle(transaction, applied)
+
+
+applies(ApplyCount)(_apply_count)
+applies(ApplyCountIfUnchanged)(_apply_count)
 
 
 def _settle(transaction: Transaction, applied: dict[LevelCell, CountLineRow]) -> None:

@@ -782,6 +782,23 @@ class PutItemWithBarcodes(BaseOperation, frozen=True, tag=32):
         return [ItemEntry(self.sku, may_create=True)]
 
 
+@operation(since=3, right="count", kind=Kind.APPLY_COUNT, reason="count", across=Across.REJECTED)
+class ApplyCountIfUnchanged(BaseOperation, frozen=True, tag=33):
+    """`ApplyCount`, but only if the stocktake still has the version that was reviewed."""
+
+    count: int
+    release_held: bool
+    if_version: int
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.COUNT_NUMBER, self.count)
+        check_version(self.if_version)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
 require_all(BaseOperation.__subclasses__(), OPERATION_SINCE, "declare it with @operation(...)")
 
 if TYPE_CHECKING:

@@ -147,6 +147,7 @@ class Reason(IntEnum):
     TOO_MANY_BARCODES = 94
     BOUND = 95
     LINE_SUPERSEDED = 96
+    COUNT_VERSION = 97
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -349,6 +350,7 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         "The line for {!r} has been superseded, so nothing can be added to it. Count all its "
         "shelves again, and record the total.",
     ),
+    Reason.COUNT_VERSION: (StaleVersion, "Stocktake {} has version {}, not {}. Review it again."),
     Reason.EMPTY_BARCODE: (InvalidRequest, "A barcode must not be blank."),
     Reason.TOO_MANY_BARCODES: (InvalidRequest, "An item can have at most {} barcodes."),
 }

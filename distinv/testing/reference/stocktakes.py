@@ -29,6 +29,7 @@ from distinv.testing.reference.state import (
     Row,
     State,
     check_enough,
+    check_version,
     find,
     matching,
     negated,
@@ -101,15 +102,19 @@ def remove_from_count(state: State, count: int, skus: Sequence[str]) -> None:
     put_count(state, row | {"lines": [kept[sku] for sku in kept if sku not in skus]}, removed)
 
 
-@command(
-    lambda draw, state: (
-        _draw_count(draw, state) | {"on_shortage": draw.one("release_held", "reject")}
-    ),
-    reason="count",
-    after="record_count",
-)
-def apply_count(state: State, count: int, on_shortage: str = "reject") -> None:
+def _draw_application(draw: Draw, state: State) -> Row:
+    number = draw.id(state.counts)
+    version = state.counts.get(number, {}).get("version", 1)
+    arguments = {"count": number, "on_shortage": draw.one("release_held", "reject")}
+    return arguments | draw.one({}, {}, {}, {"if_version": version}, {"if_version": version - 1})
+
+
+@command(_draw_application, reason="count", after="record_count")
+def apply_count(
+    state: State, count: int, on_shortage: str = "reject", if_version: int | None = None
+) -> None:
     row = _open_count(state, count)
+    check_version(row, if_version)
     lines = matching(row["lines"], superseded=False)
     variances = {(line["sku"], row["location"]): line["variance"] for line in lines}
     state.check_known(variances)

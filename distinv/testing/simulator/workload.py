@@ -105,7 +105,10 @@ class Workload:
         count = draw.one(*counts)
         names = ["record_count", *["apply_count"] * 3, "remove_from_count"]
         name = draw.one(*names) if count["lines"] else "record_count"
-        return [(name, draw.arguments(name, state) | {"count": count["id"]})]
+        arguments = draw.arguments(name, state) | {"count": count["id"]}
+        if "if_version" in arguments:  # Another client may still get in between.
+            arguments["if_version"] = count["version"]
+        return [(name, arguments)]
 
     def _drawn(self, draw: Draw, *names: str) -> list[Operation]:
         name = draw.one(*names)

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import partial
-from hashlib import blake2b
 from typing import NamedTuple
 
 import anyio
 from starlette.responses import Response
 
-from distinv.errors import DistinvError, Unavailable
+from distinv.errors import DistinvError, InvalidRequest, StaleVersion, VersionMismatch
 from distinv.model import MAIN, Count, CountLine, Item
 from distinv.web.page import counting
 from distinv.web.page.language import FormError
@@ -21,6 +19,7 @@ from distinv.web.page.listing import (
     cooperatively,
     item_of,
     may_change,
+    needs_upgrade,
     page_number,
     read_all,
     scanned_sku,
@@ -95,7 +94,6 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
         uncounted=len(uncounted),
         differences=len(differences),
         totals=_totals(visit, differences),
-        fingerprint=_fingerprint(count),
         last=next((line for line in count.lines if line.sku == visit.query.get("last")), None),
         unknown_code=unknown_code,
     )
@@ -135,18 +133,21 @@ async def change(lock: anyio.Lock, visit: Visit) -> Response:
 
 
 async def _apply(visit: Visit, number: int) -> Response:
-    _, client, shown = visit.language, visit.client, visit.form.get("shown")
-    count = await client.get_count(number) if shown else None
-    if count is not None and count.state == "open" and shown != _fingerprint(count):
-        raise FormError(
-            _("Nothing was booked, because the differences have changed. Check them again.")
-        )
-    receipt = await client.apply_count(number, idempotency_key=visit.form.get("key"))
-    # The command has no precondition, so a scan through another process can still precede it.
-    differs = False
-    with suppress(Unavailable):
-        differs = bool(shown) and shown != _fingerprint(await client.get_count(number))
-    return await visit.booked(receipt, "/ui/stocktake", id=number, differs=int(differs))
+    apply = partial(visit.client.apply_count, number, idempotency_key=visit.form.get("key"))
+    version = visit.number("version") if "version" in visit.query else None
+    try:
+        receipt = await apply(if_version=version)
+    except (StaleVersion, InvalidRequest, VersionMismatch) as error:
+        count = await visit.client.get_count(number)
+        if count.state == "open" and version not in (None, count.version):
+            _ = visit.language
+            raise FormError(
+                _("Nothing was booked, because the differences have changed. Check them again.")
+            ) from None
+        if not needs_upgrade(error):
+            raise
+        receipt = await apply()  # Older servers cannot check the version themselves.
+    return await visit.booked(receipt, "/ui/stocktake", id=number)
 
 
 async def table(visit: Visit) -> Table:
@@ -194,9 +195,3 @@ def _totals(visit: Visit, lines: list[CountLine]) -> list[Total]:
         surplus = sum(each for each in scaled if each > 0)
         totals.append(Total(Item("", unit=unit, scale=scale), surplus, sum(scaled) - surplus))
     return totals
-
-
-def _fingerprint(count: Count) -> str:
-    """Return a hash of the changes that applying a stocktake makes."""
-    changes = [(ln.sku, ln.variance) for ln in count.lines if ln.variance and not ln.superseded]
-    return blake2b(repr(changes).encode(), digest_size=8).hexdigest()
