@@ -432,7 +432,7 @@ def test_snapshot_is_not_installed_over_a_store_in_use(
     machine = StateMachine(str(target.store))
     with pytest.raises(StorageError, match="in use"):
         verify_and_install(target.incoming, target.store, made[1])
-    opened = machine._file
+    opened = machine._connection.file
     assert opened is not None
     with opened.in_use():  # A worker thread outlives the store.
         machine.close()

@@ -646,7 +646,7 @@ def test_worker_functions_raise_after_the_store_is_closed(tmp_path: Path) -> Non
 def test_file_lock_is_released_when_the_last_thread_finishes(tmp_path: Path) -> None:
     path = str(tmp_path / "store.db")
     log = busy_log(StateMachine(path), 5)
-    file = log.machine._file
+    file = log.machine._connection.file
     assert file is not None
     with file.in_use():
         log.machine.close()

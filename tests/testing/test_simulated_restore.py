@@ -7,7 +7,7 @@ from small_plans import calm_plan
 
 from distinv.api import watching
 from distinv.client.history import HistoryCheck
-from distinv.inventory.apply import machine
+from distinv.inventory.apply import entries
 from distinv.testing.simulator import model
 from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.simulation import simulate
@@ -28,7 +28,7 @@ def test_simulations_that_end_with_a_restore_pass(shared_log):
 @pytest.mark.parametrize("shared_log", [pytest.param(False, marks=pytest.mark.sweep), True])
 def test_restore_run_detects_an_acknowledged_command_that_was_lost(shared_log, monkeypatch):
     monkeypatch.setattr(HistoryCheck, "allows", lambda self, server: True)
-    for module in (machine, model):
+    for module in (entries, model):
         monkeypatch.setattr(module, "unique_session_id", lambda at, _, n: session_id(at, n))
     found = failures(300, servers=1, clients=6, shared_log=shared_log)
     assert any("was acknowledged" in each for each in found)

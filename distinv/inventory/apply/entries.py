@@ -1,0 +1,494 @@
+"""Apply committed log entries to the inventory, and write the resulting state to the store.
+
+The state is a deterministic function of the log: the same entries produce byte-identical results
+and the same state digest on every server. Applying never uses a clock, random numbers or a plugin.
+
+Applied changes stay in memory and in one open SQLite transaction until `flush`. The log position is
+written in the same transaction, so any changes lost in a crash are applied again from the journal.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from typing import Self
+
+import msgspec
+
+from distinv.config import Limits
+from distinv.core.sessions import SessionTable, Skip
+from distinv.entry import NO_BALLOT, Ballot, Entry, EntryKind, SnapshotHead, VoterSet, decode_voters
+from distinv.errors import InvalidRequest, StorageError, TooManyLines, UpgradeNeeded
+from distinv.inventory.apply.archiving import remove_archived, use_horizon
+from distinv.inventory.apply.execution import Execution
+from distinv.inventory.database.connection import StoreConnection
+from distinv.inventory.database.schema import (
+    INDEXES_SINCE,
+    MEMORY,
+    SCHEMA_OF_PROTOCOL,
+    StoreState,
+    add_indexes,
+    read_state,
+)
+from distinv.inventory.database.snapshot import load_snapshot
+from distinv.inventory.protocol.commands import decode_command_untrusted, is_from_later_release
+from distinv.inventory.protocol.outcomes import (
+    Accepted,
+    Cancelled,
+    Executed,
+    Recorded,
+    Trimmed,
+    encode_within,
+)
+from distinv.inventory.protocol.rejections import reason_of
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.state import numbering
+from distinv.inventory.state.cells import DIGEST_MODULUS
+from distinv.inventory.state.horizon import Horizon
+from distinv.inventory.state.keys import KeyTable
+from distinv.inventory.state.reading import Reader
+from distinv.inventory.state.session_rows import SessionRows
+from distinv.inventory.state.tables import Tables
+from distinv.wire.batch import (
+    UNIQUE_SESSIONS_SINCE,
+    CloseSession,
+    ClusterSettings,
+    KeyDrop,
+    OpenCommand,
+    PluginSwitch,
+    Revocation,
+    Revoked,
+    SessionCommand,
+    decode_batch,
+    session_id,
+    unique_session_id,
+)
+from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.shared_limits import are_known, encode_limits, with_shared_limits
+
+
+class Applied(msgspec.Struct, frozen=True, gc=False):
+    """The result of applying one log command."""
+
+    session: int
+    number: int
+    """Command number, or 0 when a session was opened or closed."""
+    nonce: int
+    """Nonce of a newly opened session, otherwise 0."""
+    result: bytes
+    """The encoded outcome, or empty if there is none or it is no longer stored."""
+    kind: str
+    """The kind of result: "opened", "result", "expired", "gap", "closed" or "dropped".
+
+    "dropped" means that the command is a duplicate whose result is no longer stored.
+    """
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_DROPPED_KEYS_MAX = 1_000
+"""Maximum number of dropped cluster keys to remember."""
+
+
+class EntryApplier:
+    """The part of `StateMachine` that changes the state."""
+
+    def __init__(
+        self, path: str = MEMORY, limits: Limits | None = None, *, durable: bool = False
+    ) -> None:
+        """Open the store, or raise StorageError. For `durable`, see `schema.open_database`."""
+        self.path = path
+        self._configured = limits or LIMITS
+        self._changed = False
+        """Whether an entry was applied since the last flush.
+
+        This can be true without an open transaction, because a transaction begins only with the
+        first database write.
+        """
+        self._written_ahead = 0
+        """Number of rows already written in the open transaction."""
+        self._connection = StoreConnection(path, durable=durable)
+        self._database = self._connection.database
+        try:
+            with self._connection.guard():
+                self._load()
+        except BaseException:
+            self.abandon()
+            raise
+
+    def _load(self) -> None:
+        database = self._database
+        state = read_state(database)
+        if state.protocol >= INDEXES_SINCE and state.indexed_after is None:
+            if not database.in_transaction:
+                database.execute("BEGIN IMMEDIATE")
+            state = add_indexes(database, state)
+        self._indexed_after = state.indexed_after
+        self.cluster_settings = ClusterSettings(state.protocol, state.limits)
+        """The cluster's protocol version and shared limits, as recorded in the log."""
+        limits = self._configured
+        if state.protocol > 1:
+            limits = with_shared_limits(limits, state.limits)
+        self.limits = LIMITS if limits == LIMITS else limits
+        """The current limits. `ClusterSettings` entries in the log override the shared limits.
+
+        If all limits have their default values, this is the `LIMITS` object itself, which lets the
+        decode cache use a fast identity check.
+        """
+        self.position = state.position
+        self._voters = (state.voters_index, state.voters_ballot, state.voters)
+        self._tables = Tables(database, limits, state)
+        use_horizon(self._tables, state.horizon)
+        self.revoked = dict(state.revoked)
+        """Revoked credential names."""
+        self.dropped_keys = state.dropped_keys
+        self.plugins = state.plugins
+        self._keys_recorded_from = state.keys_recorded_from
+        self._marked_protocol = state.protocol
+        """The protocol version that corresponds to the file's current schema version."""
+        self._keys = KeyTable(self._tables, limits, state)
+        self._execution = Execution(
+            self._tables, self._keys, limits, state.seq, state.time_us, state.protocol
+        )
+        self._session_rows = SessionRows(database)
+        self._sessions = SessionTable(limits, self._session_rows.read())
+        self._reader = Reader(self._tables, self._keys, self._sessions, limits)
+        self._use_skips(state.skips)
+
+    def _use_skips(self, skips: tuple[numbering.Skip, ...]) -> None:
+        self.skips = self._reader.skips = skips
+        if skips:
+            reservations, counts = self._tables.reservations.rows, self._tables.counts
+            self._execution.skipped_to = skips[-1].seq
+            reservations.last = max(reservations.last, skips[-1].reservation)
+            counts.last = max(counts.last, skips[-1].count)
+
+    @classmethod
+    def from_snapshot(cls, data: bytes, head: SnapshotHead, limits: Limits | None = None) -> Self:
+        """Create an in-memory machine from a snapshot.
+
+        Raises StorageError if the data is damaged or does not match `head`.
+        """
+        with closing(load_snapshot(data, head)) as snapshot:
+            machine = cls(MEMORY, limits)
+            with machine._connection.guard():
+                # Copy the data, because a deserialized database cannot grow large.
+                snapshot.backup(machine._database)
+                machine._load()
+        return machine
+
+    @property
+    def seq(self) -> int:
+        """Sequence number of the last command."""
+        return self._execution.seq
+
+    @property
+    def time_us(self) -> int:
+        """Time of the last entry, in microseconds since 1970."""
+        return self._execution.time_us
+
+    # --- applying the log ---------------------------------------------------------------------
+
+    def apply(self, entry: Entry, *, build_results: bool = True) -> list[Applied]:
+        """Apply the next log entry.
+
+        Pass `build_results=False` if no client is waiting. This skips building the full outcomes,
+        which `result` can still return later.
+
+        Raises StorageError if the entry is out of order, or UpgradeNeeded if it contains a command
+        from a later release.
+        """
+        if entry.index != self.position.index + 1:
+            raise StorageError(f"entry {entry.index} does not follow entry {self.position.index}")
+        self._connection.check_usable()
+        try:
+            self._changed = True
+            self._pass_time(entry)
+            applied: list[Applied] = []
+            if entry.kind == EntryKind.COMMANDS:
+                self._apply_commands(entry, applied, build_results)
+            elif entry.kind == EntryKind.VOTERS:
+                self._apply_voters(entry)
+            if self._database.in_transaction:
+                self._tables.end_reads()
+            rows = len(self._tables.ledger.new)
+            # During a checkpoint, writing ahead of the flush would keep a transaction open, and
+            # stop SQLite from resetting the write-ahead log.
+            if rows >= self.limits.store_ahead_rows and not self._connection.is_checkpointing:
+                self._tables.write_ledger()
+                self._written_ahead += rows
+        except BaseException as error:
+            self._connection.fail(error)
+            raise
+        self.position = entry.position
+        return applied
+
+    def _pass_time(self, entry: Entry) -> None:
+        """Advance the clock to the entry's timestamp, and expire old sessions, keys and
+        reservations.
+        """
+        sessions, keys, reservations = self._sessions, self._keys, self._tables.reservations
+        execution, time_us = self._execution, entry.time_us
+        if time_us and not execution.time_us and entry.ballot != NO_BALLOT:
+            # A cluster's log starts without a time. In a standalone store, 0 is an ordinary time.
+            sessions.start_clock(time_us)
+            keys.start_clock(time_us)
+            reservations.start_clock(time_us)
+        execution.time_us = time_us
+        if sessions.due_us <= time_us:
+            sessions.expire(time_us)
+        if keys.due_us <= time_us:
+            keys.expire(time_us)
+        if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
+            execution.expire()
+        if self._tables.ledger.horizon.due_us <= time_us:
+            remove_archived(self._tables, time_us)
+
+    def _apply_commands(self, entry: Entry, applied: list[Applied], build_results: bool) -> None:
+        try:
+            commands = decode_batch(entry.payload)
+        except msgspec.ValidationError:
+            # The batch is well-formed but unknown to this release. Other servers will apply it, so
+            # it must not be skipped.
+            raise _upgrade_needed(entry.index) from None
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            return  # Every server skips a malformed batch in the same way.
+        self._keys.screen(
+            [each.command for each in commands if type(each) is SessionCommand and each.command]
+        )
+        for stamp, command in enumerate(commands, session_id(entry.index, 0)):
+            if isinstance(command, SessionCommand):
+                applied.append(self._apply_session_command(command, stamp, build_results))
+            elif isinstance(command, ClusterSettings):
+                self._apply_settings(command, entry.index)
+            elif isinstance(command, Revocation):
+                self._revoke(command)
+            elif isinstance(command, KeyDrop):
+                if command.fingerprint not in self.dropped_keys:
+                    dropped = (*self.dropped_keys, command.fingerprint)
+                    self.dropped_keys = dropped[-_DROPPED_KEYS_MAX:]
+            elif isinstance(command, PluginSwitch):
+                self.plugins = self.plugins.after(command)
+            else:
+                applied.append(self._open_or_close(command, entry, stamp))
+
+    @property
+    def horizon(self) -> Horizon:
+        """The point up to which the history has been archived."""
+        return self._tables.ledger.horizon
+
+    def _apply_settings(self, settings: ClusterSettings, index: int) -> None:
+        """Switch to a new protocol version and new limits. The version never decreases."""
+        if settings.protocol > PROTOCOL_VERSIONS[1] or not are_known(settings.limits):
+            raise _upgrade_needed(index)
+        if settings.protocol < self.cluster_settings.protocol or settings == self.cluster_settings:
+            return
+        earlier, self.cluster_settings = self.cluster_settings.protocol, settings
+        self._execution.protocol = settings.protocol
+        other_limits = with_shared_limits(self.limits, settings.limits) != self.limits
+        if other_limits or earlier < INDEXES_SINCE <= settings.protocol:
+            if earlier >= INDEXES_SINCE:
+                self._keys.pin_expired(self.time_us)
+            self._write()
+            self._load()  # Rebuild every component with the new limits and tables.
+        if earlier < 2 <= settings.protocol:
+            self._execution.emit_pending_signals()
+        self._sessions.shrink()
+
+    def _revoke(self, command: Revocation) -> None:
+        """Revoke or reinstate the credentials with a given name.
+
+        Revoking also closes all sessions that were opened under that name. Later commands from
+        those sessions have no effect.
+        """
+        name = command.name
+        if not command.revoked:
+            self.revoked.pop(name, None)
+        elif name not in self.revoked:
+            self.revoked[name] = Revoked(self.time_us, command.by)
+            self._sessions.close_all(name)
+
+    def _apply_voters(self, entry: Entry) -> None:
+        """Apply a log entry that sets the voters. An unreadable entry is ignored."""
+        try:
+            self._voters = entry.index, entry.ballot, decode_voters(entry.payload)
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            pass
+
+    @property
+    def voters(self) -> tuple[int, Ballot, VoterSet] | None:
+        """The current voter set as (index, ballot, voters), or None if it is unknown.
+
+        The index and ballot identify the log entry that set the voters. The set is unknown before
+        the first such entry, and in older files that do not record it (see `learn_voters`).
+        """
+        index, ballot, voters = self._voters
+        return None if voters is None else (index, ballot, voters)
+
+    def learn_voters(self, index: int, ballot: Ballot, voters: VoterSet) -> None:
+        """Record the voter set in a store that was written before stores recorded their voters.
+
+        The caller finds the set in the log. `index` must not be greater than the current position.
+        """
+        assert self.voters is None, "the voters are already known"
+        assert index <= self.position.index, (
+            "the entry that sets the voters has not been applied yet"
+        )
+        with self._connection.guard():
+            self._changed = True
+            self._voters = index, ballot, voters
+
+    def begin_cluster(self, voters: VoterSet) -> None:
+        """Make this state the initial state of a new cluster."""
+        with self._connection.guard():
+            self._changed = True
+            self._voters = self.position.index, self.position.ballot, voters
+
+    def skip_numbers(self, now_us: int) -> None:
+        """After a restore, skip the seqs and ids that the original cluster may have issued.
+
+        `now_us` is the current time, which is used to estimate how many it issued.
+        """
+        limits = (
+            self.cluster_settings.limits
+            if self.cluster_settings.protocol > 1
+            else encode_limits(self.limits, numbering.SKIPS_SINCE)
+        )
+        with self._connection.guard():
+            self._changed = True
+            self._apply_settings(
+                ClusterSettings(numbering.SKIPS_SINCE, limits), self.position.index
+            )
+            last_ids = self._tables.reservations.rows.last, self._tables.counts.last
+            self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, now_us))
+
+    def _open_or_close(
+        self, command: OpenCommand | CloseSession, entry: Entry, stamp: int
+    ) -> Applied:
+        if isinstance(command, OpenCommand):
+            name = command.name[: self.limits.name_chars].replace("\0", "")
+            session = stamp
+            if self.cluster_settings.protocol >= UNIQUE_SESSIONS_SINCE:
+                offset = stamp - session_id(entry.index, 0)
+                session = unique_session_id(entry.index, entry.hash, offset)
+            session = self._sessions.open(command.nonce, name, stamp, self.time_us, session)
+            return Applied(session, 0, command.nonce, b"", "opened")
+        self._sessions.close(command.session)
+        return Applied(command.session, 0, 0, b"", "closed")
+
+    def _apply_session_command(
+        self, command: SessionCommand, stamp: int, build_results: bool
+    ) -> Applied:
+        number, sessions = command.number, self._sessions
+        time_us = self._execution.time_us
+        session = sessions.admit(command.session, number, command.lowest, stamp, time_us)
+        if type(session) is Skip:
+            return self._skip(command, session, build_results)
+        outcome: Recorded = (
+            self._apply_command(command.command, session.name)
+            if command.command
+            else Cancelled(time_us)
+        )
+        most = self.limits.session_results_bytes
+        if type(outcome) is Accepted:
+            # Store only a summary, because `result` can rebuild the rest from the ledger.
+            kept = _encode(Trimmed(outcome.seq, outcome.time_us, "", outcome.replayed))
+            result = (
+                encode_within(self._execution.build_outcome(outcome), most)
+                if build_results
+                else b""
+            )
+        else:
+            kept = result = encode_within(outcome, most)
+            if not sessions.has_room(session, len(result)):
+                kept = encode_within(outcome, 0)
+        sessions.record(session, kept)
+        return Applied(session.id, number, 0, result, "result")
+
+    def _skip(self, command: SessionCommand, reason: Skip, build_results: bool) -> Applied:
+        session, number = command.session, command.number
+        if reason is not Skip.DUPLICATE:
+            return Applied(session, number, 0, b"", reason.value)
+        result = (build_results and self.result(session, number)) or b""
+        return Applied(session, number, 0, result, "result" if result else "dropped")
+
+    def _apply_command(self, data: bytes, actor: str) -> Executed:
+        try:
+            command = decode_command_untrusted(data, self.limits)
+        except InvalidRequest as error:
+            if not isinstance(error, TooManyLines) and is_from_later_release(data):
+                raise _upgrade_needed(self.position.index + 1) from None
+            return self._execution.reject(*reason_of(error), code=error.code)
+        return self._execution.execute(command, actor)
+
+    def result(self, session: int, number: int) -> bytes | None:
+        """Return the encoded outcome of a session's command, or None if it is not stored."""
+        with self._connection.guard():
+            return self._reader.outcome(session, number)
+
+    # --- persistence --------------------------------------------------------------------------
+
+    def flush(self) -> None:
+        """Commit all applied changes and the log position in one transaction."""
+        with self._connection.guard():
+            if self._changed or self._database.in_transaction:
+                self._write()
+                self._tables.trim()
+                self._connection.commit()
+                self._changed = False
+                self._written_ahead = 0
+
+    @property
+    def flush_due(self) -> bool:
+        """Whether enough rows have accumulated that it is time to `flush`."""
+        rows = self._written_ahead + self._tables.unwritten + len(self._keys.new)
+        return rows >= self.limits.store_flush_rows
+
+    def close(self) -> None:
+        """Flush and close. Calling this again has no effect."""
+        try:
+            if self._connection.fatal_error is None:
+                self.flush()
+        finally:
+            self.abandon()
+
+    def abandon(self) -> None:
+        """Close without flushing, as in a crash."""
+        self._connection.close()
+
+    def _write(self) -> None:
+        tables, keys = self._tables, self._keys
+        tables.begin()
+        tables.write()
+        tables.barcodes.extend()
+        keys.write()
+        change = keys.digest_change + self._session_rows.write(self._sessions.take_changed())
+        tables.digest_sum = (tables.digest_sum + change) % DIGEST_MODULUS
+        keys.digest_change = 0
+        state = StoreState(
+            *self.position,
+            self.time_us,
+            self.seq,
+            keys.count,
+            tables.digest_sum.to_bytes(16, "big"),
+            *self._voters,
+            self._keys_recorded_from,
+            self.cluster_settings.protocol,
+            self.cluster_settings.limits,
+            keys.forgotten_to,
+            tuple(self.revoked.items()),
+            self.skips,
+            self.dropped_keys,
+            self._indexed_after,
+            keys.expired_us,
+            self.horizon,
+            plugins=self.plugins,
+        )
+        if state.protocol != self._marked_protocol:
+            self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
+            self._marked_protocol = state.protocol
+        self._database.execute("REPLACE INTO state VALUES (1, ?)", (_encode(state),))
+
+
+def _upgrade_needed(index: int) -> UpgradeNeeded:
+    return UpgradeNeeded(
+        f"entry {index} contains a command from a later release; upgrade this server"
+    )

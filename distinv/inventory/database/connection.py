@@ -1,0 +1,123 @@
+"""The connection of a state machine to its store, which is a file or a database in memory."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from distinv.entry import Position
+from distinv.errors import DistinvError, StorageError
+from distinv.inventory.database.file import StoreFile
+from distinv.inventory.database.schema import MEMORY, open_database, read_state
+from distinv.inventory.database.snapshot import Snapshot, serialize, snapshot_of, write_snapshot
+
+
+class StoreConnection:
+    """An open store. After a failure, `guard` raises the same error until the store is reopened."""
+
+    def __init__(self, path: str, *, durable: bool) -> None:
+        """Open the store, or raise StorageError. For `durable`, see `schema.open_database`."""
+        self._path = path
+        self.fatal_error: DistinvError | None = None
+        """Error raised by every call once the store has failed or been closed."""
+        self.is_checkpointing = False
+        self._changes_checkpointed = 0
+        self.file = None if path == MEMORY else StoreFile(path)
+        self._is_durable = durable
+        try:
+            self.database = open_database(path, durable=durable)
+            if self.file is not None:
+                self.file.watch()
+        except BaseException:
+            self.close()
+            raise
+
+    def commit(self) -> None:
+        """Commit the open transaction, and check that a durable store's file is still in place."""
+        self.database.execute("COMMIT")
+        if self._is_durable and self.file is not None:
+            self.file.check_path()
+
+    def close(self) -> None:
+        """Close without committing. Calling this again has no effect."""
+        self.fatal_error = self.fatal_error or StorageError(f"the store {self._path} is closed")
+        database = getattr(self, "database", None)
+        if database is not None:
+            database.close()
+        if self.file is not None:
+            self.file.close()
+
+    # --- work for other threads ---------------------------------------------------------------
+
+    def needs_checkpoint(self, rows: int) -> bool:
+        """Return whether at least `rows` rows were written to a file since its last checkpoint."""
+        written = self.database.total_changes - self._changes_checkpointed
+        return self.file is not None and written >= rows
+
+    def checkpointer(self, position: Position) -> Callable[[], Position]:
+        """Return a function that checkpoints the store, which is committed up to `position`."""
+        self._changes_checkpointed = self.database.total_changes
+        file = self.file
+        if file is None:
+            return lambda: position
+        self.is_checkpointing = True
+
+        def checkpoint() -> Position:
+            try:
+                return file.checkpoint(position)
+            except StorageError as error:
+                self.fatal_error = self.fatal_error or error
+                raise
+            finally:
+                self.is_checkpointing = False
+
+        return checkpoint
+
+    def snapshot_writer(self, path: Path) -> Callable[[], Snapshot]:
+        """Return a function that makes a snapshot of the committed state."""
+        file = self.file
+        if file is None:
+            with self.guard():
+                data, state = serialize(self.database), read_state(self.database)
+            return lambda: snapshot_of(data, state)
+
+        def write() -> Snapshot:
+            with file.in_use():
+                return write_snapshot(file.path, path, durable=False)
+
+        return write
+
+    # --- failures -----------------------------------------------------------------------------
+
+    @contextmanager
+    def guard(self) -> Iterator[None]:
+        """Make the store unusable if the `with` block raises an exception.
+
+        After such a failure, the state in memory may differ from the file. All later calls raise
+        the same error.
+        """
+        self.check_usable()
+        try:
+            yield
+        except BaseException as error:
+            self.fail(error)
+            raise
+
+    def check_usable(self) -> None:
+        if self.fatal_error is not None:
+            # Clear the traceback, which would otherwise grow with each call.
+            raise self.fatal_error.with_traceback(None)
+
+    def fail(self, error: BaseException) -> None:
+        """Record a fatal error. A SQLite error is raised again as StorageError."""
+        if isinstance(error, sqlite3.Error):
+            failure: DistinvError = StorageError(f"the store {self._path} failed: {error}")
+            self.fatal_error = self.fatal_error or failure  # A checkpoint may have failed first.
+            raise failure from error
+        if isinstance(error, DistinvError):
+            failure = error
+        else:
+            failure = StorageError(f"the store {self._path} failed earlier: {error!r}")
+        self.fatal_error = self.fatal_error or failure
