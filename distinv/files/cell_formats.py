@@ -110,8 +110,8 @@ def folded(code: str) -> str:
 
 def is_total(code: str) -> bool:
     """Return whether this SKU cell is probably the label of a totals row."""
-    words = code.casefold().strip(" :=").split(" ")
-    return " ".join(words) in TOTALS or (len(words) > 1 and words[0].strip(":") in TOTALS)
+    text = code.casefold().strip(" :=")
+    return text in TOTALS or (" " in text and text.partition(" ")[0].strip(":") in TOTALS)
 
 
 # --- numbers ----------------------------------------------------------------------------------
@@ -168,18 +168,8 @@ def exact(number: float) -> str:
 
 
 def total_of(parts: Sequence[ParsedNumber]) -> str:
-    """Return the sum of `parts` in the format of `exact`.
-
-    Raises InvalidQuantity if their units differ.
-    """
-    numbers = [Decimal(part.digits).scaleb(-part.places) for part in parts]
-    units = {part.unit for part in parts}
-    if len(units) > 1:
-        raise InvalidQuantity(
-            f"cannot add up quantities in different units ({' and '.join(sorted(units))!r:.60}); "
-            "use the same unit in every line for this item"
-        )
-    return f"={sum(numbers, Decimal()):f}"
+    """Return the sum of `parts`, without their unit, in the format of `exact`."""
+    return f"={sum([Decimal(part.digits).scaleb(-part.places) for part in parts], Decimal()):f}"
 
 
 def decimal_separator_of(body: str) -> str | None:

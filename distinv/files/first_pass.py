@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-import msgspec
+from msgspec.structs import asdict, replace
 
-from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.errors import AnswerNeeded, InvalidQuantity, InvalidRequest
 from distinv.files.cell_formats import is_total, total_of
 from distinv.files.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.item_details import ItemDetails
@@ -15,8 +15,8 @@ from distinv.files.questions import asking
 from distinv.files.spool import Spool
 from distinv.files.table import Row, Table
 from distinv.files.tally import Tally
-from distinv.files.words import FRACTIONAL_UNITS
-from distinv.model import Question
+from distinv.files.words import FRACTIONAL_UNITS, PIECES
+from distinv.model import MAIN, Question
 
 PAUSE_ROWS = 5_000
 """Number of lines to read before pausing to report progress and let other tasks run."""
@@ -43,6 +43,8 @@ class FirstPass:
         """The rows that are to be added up."""
         self._repeats: dict[str, list[ImportRow]] = {}
         """The further lines of each item that an `items` file lists more than once."""
+        self._invalid: list[tuple[Key, int]] = []
+        """The level and number of each invalid line that would have been merged with others."""
         self._unreadable: list[Question] = []
         """The error of the first line that cannot be read, if there is one."""
         self.details = ItemDetails(table, tally, only_new=kind.name != "items")
@@ -79,6 +81,9 @@ class FirstPass:
             self._add_up(rows)
         self._levels.clear()
         self._merge_repeated_items()
+        for (sku, location), line in self._invalid:
+            if first := self.named.get(location, {}).get(sku):
+                self.tally.merge(first, line)
         self._spool.flush()
         if self.kind.name == "adjust" and not self._has_signs and not table.is_plain:
             self.notes["all quantities are positive, so the import only adds stock"] = None
@@ -97,10 +102,17 @@ class FirstPass:
         if (each := self._read_row(row)) is None:
             return
         self.details.note(row, each)
-        if self._adds_up:
-            self._levels.setdefault(key_of(each), []).append(each)
-        else:
+        if not self._adds_up:
             self._add(each, 0)
+            return
+        rows = self._levels.setdefault(key_of(each), [])
+        if rows:
+            self.tally.merge(rows[0].line, each.line)
+            self.notes["lines with the same SKU and location were added up"] = None
+        if rows and not (each.written or rows[-1].written) and each.unit == rows[-1].unit:
+            rows[-1] = replace(rows[-1], quantity=rows[-1].quantity + each.quantity)
+        else:
+            rows.append(each)
 
     def _read_row(self, row: Row) -> ImportRow | None:
         try:
@@ -128,69 +140,59 @@ class FirstPass:
 
     def _reject(self, row: Row, error: InvalidRequest) -> None:
         self.tally.reject_for(row.line, error)
+        if self._adds_up or self.kind.name == "items":
+            location = str(row.values.get("location", MAIN)) if self._adds_up else ""
+            self._invalid.append(((str(row.values.get("sku", "")), location), row.line))
         if not self._unreadable and not isinstance(error, AnswerNeeded):
             self._unreadable.append(Question("line", "", f"line {row.line}: {error}"))
 
-    def _note_assumptions(self, row: ImportRow) -> None:
-        """Add a note to the import report if a value is easy to misinterpret."""
+    def _add_up(self, rows: Sequence[ImportRow]) -> None:
+        """Merge several lines for one level, such as repeated scans or lots, into one row."""
+        try:
+            row = self._sum_of(rows) if len(rows) > 1 else rows[0]
+            if not row.written:
+                self.kind.check(row.quantity)
+        except InvalidRequest as error:
+            self.tally.reject_for(rows[0].line, error)
+        else:
+            self._add(row, 0)
+
+    def _sum_of(self, rows: Sequence[ImportRow]) -> ImportRow:
+        parts = [self.table.number_format.read(row.written or str(row.quantity)) for row in rows]
+        stated = {part.unit or row.unit for part, row in zip(parts, rows, strict=True)}
+        if len({"" if unit.casefold() in PIECES else unit.casefold() for unit in stated}) > 1:
+            units = " and ".join(map(repr, sorted(stated)))
+            raise InvalidQuantity(
+                f"cannot add up quantities in different units ({units:.60}); use the same unit in "
+                "every line for this item"
+            )
+        return replace(rows[0], written=total_of(parts), unit=max(stated))
+
+    def _add(self, row: ImportRow, part: int) -> None:
+        self._last_active_line = row.line
+        if row.quantity < 0 or row.written:
+            self._has_signs = True
+        # The line may have been marked as ignored because another location's cell is blank.
+        self.tally.ignored.pop(row.line, None)
+        first = self.named.setdefault(row.location, {}).setdefault(row.sku, row.line)
         item = row.item
-        if (
-            item is not None
-            and item.scale is None
-            and (item.unit or "").casefold() in FRACTIONAL_UNITS
-        ):
+        if item and item.scale is None and (item.unit or "").casefold() in FRACTIONAL_UNITS:
             self.notes[
                 f"items measured in {item.unit} allow only whole numbers; add a 'scale' column "
                 "to allow decimals"
             ] = None
-        if row.quantity < 0 or row.written:
-            self._has_signs = True
-
-    def _add_up(self, rows: Sequence[ImportRow]) -> None:
-        """Merge several lines for one level, such as repeated scans or lots, into one row."""
-        first = rows[0]
-        if len(rows) > 1:
-            self.tally.scans[first.line] = len(rows)
-            try:
-                first = self._sum_of(rows)
-            except InvalidRequest as error:
-                self.tally.reject_for(first.line, error)
-                return
-            self.notes["lines with the same SKU and location were added up"] = None
-        self._add(first, 0)
-
-    def _sum_of(self, rows: Sequence[ImportRow]) -> ImportRow:
-        if not any(row.written for row in rows):
-            total = sum([row.quantity for row in rows])
-            self.kind.check(total)
-            return msgspec.structs.replace(rows[0], quantity=total)
-        parts = [self.table.number_format.read(row.written or str(row.quantity)) for row in rows]
-        return msgspec.structs.replace(rows[0], written=total_of(parts))
-
-    def _add(self, row: ImportRow, part: int) -> None:
-        self._last_active_line = row.line
-        self._note_assumptions(row)
-        # The line may have been marked as ignored because another location's cell is blank.
-        self.tally.ignored.pop(row.line, None)
-        lines = self.named.setdefault(row.location, {})
-        first = lines.setdefault(row.sku, row.line)
-        if first != row.line and row.item is not None and not is_total(row.sku):
+        if first == row.line or not self.kind.unique_rows or is_total(row.sku):
+            self._spool.add(row, part)
+        elif item is not None:
             self._repeats.setdefault(row.sku, []).append(row)
-            return
-        if first != row.line and self.kind.unique_rows and not is_total(row.sku):
-            self._reject_repeat(row, first)
-            message = (
-                f"{row.sku!r} appears again in line {row.line}; keep only one of the two lines"
-            )
-            self.tally.reject(first, InvalidRequest.code, message)
-            return
-        self._spool.add(row, part)
+            self.tally.merge(first, row.line)
+            self.notes["lines with the same SKU were merged"] = None
+        else:
+            self._reject_repeat(row.line, f"{row.sku!r} already appears in line {first}")
+            self._reject_repeat(first, f"{row.sku!r} appears again in line {row.line}")
 
-    def _reject_repeat(self, row: ImportRow, first: int, how: str = "") -> None:
-        message = (
-            f"{row.sku!r} already appears in line {first}{how}; keep only one of the two lines"
-        )
-        self.tally.reject(row.line, InvalidRequest.code, message)
+    def _reject_repeat(self, line: int, cause: str) -> None:
+        self.tally.reject(line, InvalidRequest.code, f"{cause}; keep only one of the two lines")
 
     def _merge_repeated_items(self) -> None:
         """Merge the lines of an item, such as one per location, unless they contradict."""
@@ -198,13 +200,11 @@ class FirstPass:
             for row in self._repeats.pop(first.sku, ()):
                 assert first.item is not None
                 assert row.item is not None
-                known, fields = map(msgspec.structs.asdict, (first.item, row.item))
+                known, fields = asdict(first.item), asdict(row.item)
                 new = {name: at for name, at in fields.items() if at not in (None, known[name])}
                 if others := [name for name in new if known[name] is not None]:
-                    self._reject_repeat(row, first.line, f" with another value for {others[0]}")
-                    continue
-                self.tally.ignore(row.line, "repeating an item")
-                if new:
-                    item = msgspec.structs.replace(first.item, **new)
-                    first = msgspec.structs.replace(first, item=item)
+                    cause = f"{row.sku!r} already appears with another value for {others[0]}"
+                    self._reject_repeat(row.line, cause)
+                elif new:
+                    first = replace(first, item=replace(first.item, **new))
                     self._spool.replaced[first.line] = first

@@ -152,9 +152,11 @@ NO_LOCATION = words_of(
 
 SCANNER_HEADINGS = words_of(
     """time date datetime timestamp zeit datum uhrzeit heure fecha hora data ora shelf regal user
-    device scanner id no nr number type symbology"""
+    device scanner id no nr number type symbology problem"""
 )
-"""Headings of the extra columns that barcode scanners write. None of them holds a quantity."""
+"""Headings of the extra columns that barcode scanners write, and that a file of rejected scans has.
+None of them holds a quantity.
+"""
 
 LOTS = words_of(
     """lot lots lotno lotnumber lotserialnumber batch batchno batchnumber serial serialnumber charge

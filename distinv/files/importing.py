@@ -177,6 +177,7 @@ class Import:
         if items or locations:
             self._reject_names(items, locations)
         self.details.validate(names, self._spool, self._in_units)
+        self.tally.reject_incomplete()
         if self.kind.count is not None and len(names.items) > LIMITS.lines_per_command:
             raise InvalidRequest(
                 f"the file has {len(names.items)} items, but a stocktake can have at most "
@@ -436,9 +437,8 @@ class Import:
 
         Raises StorageError.
         """
-        write_rejected(
-            path, self._table, self.tally.rejected, in_units=self._units.in_units is True
-        )
+        in_units = self._units.in_units is True
+        write_rejected(path, self._table, self.tally.problems(), in_units=in_units)
 
     def reject_shortages(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
         short = {(each.sku, each.location): each for each in shortages}

@@ -164,19 +164,24 @@ class ItemDetails:
             self._table.number_format.note(written)
             quantities.append(ImportRow(each.line, each.sku, "", quantity, written, each.unit))
         units.infer_unit(quantities)
+        contradictory = set()
         for row in quantities:
             try:
                 point = units.convert(row).quantity
                 if point < 0:
                     raise InvalidQuantity(f"it cannot be negative ({point})")
                 check_level(point)
-                if self._points.setdefault(aliases.get(row.sku, row.sku), point) != point:
+                sku = aliases.get(row.sku, row.sku)
+                if self._points.setdefault(sku, point) != point:
+                    contradictory.add(sku)
                     raise InvalidRequest(
                         f"an earlier line has another for {row.sku!r}, but one reorder point "
                         "covers all locations"
                     )
             except InvalidRequest as error:
                 self._reject(row.line, "reorder_point", error)
+        for sku in contradictory:
+            del self._points[sku]
 
     def _reject(self, line: int, column: str, error: InvalidRequest) -> None:
         if self._only_new:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from array import array
 from collections import Counter
 from collections.abc import Collection, Iterator
 
-from distinv.errors import AnswerNeeded, DistinvError
+from distinv.errors import AnswerNeeded, DistinvError, InvalidRequest
 from distinv.files.questions import explain
 from distinv.model import LineError, Question
 
@@ -25,8 +26,8 @@ class Tally:
         """Maps the number of each ignored line to the reason why it was ignored."""
         self.invalid_orders: set[str] = set()
         """References of the orders that have an invalid line."""
-        self.scans: dict[int, int] = {}
-        """For each merged row, the number of file lines that it combines. Keyed by line number."""
+        self.merged: dict[int, array[int]] = {}
+        """The further lines of each row that combines several lines, by the row's own line."""
         self.questions: dict[tuple[str, str], Question] = {}
         """The first question of each kind and subject."""
         self.applied = 0
@@ -50,6 +51,25 @@ class Tally:
         for cause in error.questions if isinstance(error, AnswerNeeded) else [str(error)]:
             self.reject(line, error.code, cause)
 
+    def merge(self, first: int, line: int) -> None:
+        """Record that `line` is part of the row of line `first`, and shares its outcome."""
+        lines = self.merged.setdefault(first, array("q"))
+        if line not in lines[-1:]:  # A line can have a row for each of several locations.
+            lines.append(line)
+
+    def reject_incomplete(self) -> None:
+        """Reject all lines of each merged row of which one of the further lines is rejected."""
+        for first, lines in list(self.merged.items()) if self.rejected else ():
+            if wrong := next((line for line in lines if line in self.rejected), 0):
+                text = f"this line is merged with line {wrong}, which has an error; correct that"
+                for line in (first, *self.merged.pop(first)):
+                    self.reject(line, InvalidRequest.code, text)
+
+    def problems(self) -> dict[int, str]:
+        """Return the error message of every rejected line, including merged lines."""
+        rejected = self.rejected.items()
+        return {at: text for line, text in rejected for at in (line, *self.merged.get(line, ()))}
+
     def ask(self, question: Question) -> None:
         """Add a question to the report."""
         if len(self.questions) < ERRORS_KEPT:
@@ -67,7 +87,8 @@ class Tally:
 
     def count(self, lines: Collection[int]) -> int:
         """Return the number of file lines that these rows represent, including merged lines."""
-        return sum([self.scans.get(line, 1) for line in lines]) if self.scans else len(lines)
+        merged = self.merged
+        return len(lines) + (sum([len(merged.get(at, ())) for at in lines]) if merged else 0)
 
     @property
     def settled(self) -> int:

@@ -1,0 +1,86 @@
+"""Tests of lines that an import merges into one row: lots, scans and repeated items."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import permutations
+from pathlib import Path
+
+import pytest
+
+from distinv import InventoryStore
+
+
+@pytest.fixture
+def store() -> Iterator[InventoryStore]:
+    with InventoryStore() as store:
+        store.put_item("MUG")
+        store.put_item("FLOUR", unit="kg", scale=3)
+        store.receive({"MUG": 7, "FLOUR": 7})
+        yield store
+
+
+def write(folder: Path, *lines: str) -> Path:
+    path = folder / "file.csv"
+    path.write_text("\n".join(lines) + "\n")
+    return path
+
+
+@pytest.mark.parametrize(
+    "lots",
+    [
+        ("MUG,a,2,", "MUG,b,3,", "MUG,c,=A1,"),
+        ("MUG,a,2 boxes,", "MUG,b,3 boxes,"),
+        ("MUG,a,2,pcs", "MUG,b,3,boxes"),
+        ("FLOUR,a,2,kg", "FLOUR,b,500,g"),
+    ],
+)
+def test_level_stays_unchanged_unless_all_its_lots_can_be_added_up(
+    store: InventoryStore, tmp_path: Path, lots: tuple[str, ...]
+) -> None:
+    for lines in permutations(lots):
+        path = write(tmp_path, "sku,lot,on_hand,unit", *lines)
+        report = store.import_file(path, kind="set", on_error="skip")
+        assert (report.applied, report.refused) == (0, len(lots))
+    assert [level.on_hand for level in store.iter_levels()] == [7, 7]
+
+
+def test_sum_of_lots_keeps_their_unit(store: InventoryStore, tmp_path: Path) -> None:
+    path = write(tmp_path, "sku,lot,on_hand", "FLOUR,a,2 kg", "FLOUR,b,3 KG")
+    assert store.import_file(path, kind="set").applied == 2
+    assert [level.on_hand for level in store.iter_levels()] == [5_000, 7]
+
+
+def test_file_of_rejected_lines_has_every_lot(store: InventoryStore, tmp_path: Path) -> None:
+    path, rest = write(tmp_path, "sku,lot,on_hand", "mug,a,2", "mug,b,3"), tmp_path / "rest.csv"
+    store.import_file(path, kind="set", on_error="skip", refused_to=rest)
+    rest.write_bytes(rest.read_bytes().replace(b"mug", b"MUG"))
+    store.import_file(rest, kind="set")
+    assert [level.on_hand for level in store.iter_levels()] == [7, 5]
+
+
+def test_file_of_rejected_lines_has_every_scan(store: InventoryStore, tmp_path: Path) -> None:
+    path, rest = write(tmp_path, *["96385074"] * 3), tmp_path / "rest.csv"
+    store.import_file(path, kind="set", create=False, on_error="skip", refused_to=rest)
+    store.put_item("MUG", barcodes=["96385074"])
+    store.import_file(rest, kind="set")
+    assert store.level("MUG").on_hand == 3
+
+
+@pytest.mark.parametrize("other", ["VASE,Jug,,", "VASE,,6,", "VASE,,,many"])
+def test_item_with_a_wrong_line_is_skipped_in_any_order(
+    store: InventoryStore, tmp_path: Path, other: str
+) -> None:
+    for lines in permutations(["VASE,Vase,,", "VASE,,5,", other]):
+        path = write(tmp_path, "sku,name,reorder_point,scale", *lines)
+        report = store.import_file(path, kind="items", on_error="skip")
+        assert (report.applied, report.refused, report.new_items) == (0, 3, ())
+
+
+def test_stock_file_sets_no_reorder_point_that_its_lines_contradict(
+    store: InventoryStore, tmp_path: Path
+) -> None:
+    store.put_location("north")
+    lines = "sku,location,on_hand,reorder_point", "VASE,main,1,5", "VASE,north,1,6"
+    assert store.import_file(write(tmp_path, *lines), kind="set").applied == 2
+    assert not store.list_reorder_points()
