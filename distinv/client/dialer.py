@@ -14,7 +14,7 @@ because a handshake that reaches the wrong server resets the client's link with 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from ipaddress import ip_address
 
 from distinv._util.hosts import format_address
@@ -51,7 +51,7 @@ class Dialer:
         endpoint: Endpoint,
         timing: Timing,
         discover: bytes,
-        table: Callable[[], ServerTable],
+        table: ServerTable,
     ) -> None:
         self.is_active = falls_back or medium == "tcp"
         self.closed: list[Dialed] = []
@@ -100,7 +100,7 @@ class Dialer:
     @property
     def uses_tcp(self) -> bool:
         """Whether the client reaches any server over TCP."""
-        return any(self.is_tcp(server.source_address) for server in self._table().all())
+        return any(self.is_tcp(server.source_address) for server in self._table.all())
 
     @property
     def _patience_us(self) -> int:
@@ -142,7 +142,7 @@ class Dialer:
         self._backoff = {
             at: times for at, times in self._backoff.items() if now < times[0] + times[1]
         }
-        sources = [server.source_address for server in self._table().all()]
+        sources = [server.source_address for server in self._table.all()]
         connections = [source for source in sources if type(source) is Dialed]
         connected = dict.fromkeys(map(host_and_port, connections))
         for address in targets:
@@ -169,7 +169,7 @@ class Dialer:
 
     def on_poll(self) -> None:
         """Allow an immediate exploration, because a poll needs every server."""
-        for server in self._table().all() if None in self._entrances.values() else ():
+        for server in self._table.all() if None in self._entrances.values() else ():
             server.explored_at = None
 
     # --- Answers ------------------------------------------------------------------------------
@@ -180,7 +180,7 @@ class Dialer:
             address.has_answered = True
             self._setup_us = min(now - address.opened_at, self._timing.client_read_us)
         self._note_answer(node, address, now)
-        server = self._table().get(node)
+        server = self._table.get(node)
         known = None if server is None else server.source_address
         if server is not None and known is not None and known != address:
             if self.is_tcp(address) and not self._seems_lost(server, address, now):
@@ -244,7 +244,7 @@ class Dialer:
                 del self._silent_addresses[address]
                 self._redial(address, now)
         for node, since in [*self._silent_servers.items()]:
-            server = self._table().get(node)
+            server = self._table.get(node)
             if server is None or server.seen_since(since) or server.beacon_at >= since:
                 del self._silent_servers[node]
             elif self._has_come(since + self._delay_us, now):
@@ -301,7 +301,7 @@ class Dialer:
         return has_balancer or server.reported_address not in self._named
 
     def _next_round(self, now: int) -> None:
-        table = self._table()
+        table = self._table
         self._round.clear()
         for address, node in self._entrances.items():
             server = None if node is None else table.get(node)
@@ -333,7 +333,7 @@ class Dialer:
         self._backoff[address] = now + pause_us, pause_us
 
     def _dial(self, address: Address, now: int) -> Dialed | None:
-        if len(self._open) >= _CONNECTIONS_MAX + len(self._table()):
+        if len(self._open) >= _CONNECTIONS_MAX + len(self._table):
             unused = [each for each in self._open if not self._is_used(each)]
             if not unused or unused[0].opened_at == now:
                 return None
@@ -354,7 +354,7 @@ class Dialer:
     def _is_used(self, connection: Dialed) -> bool:
         return any(
             connection in (server.source_address, self._endpoint.address_of(server.node))
-            for server in self._table().all()
+            for server in self._table.all()
         )
 
     def _close_if_unused(self, connection: Dialed, now: int) -> None:

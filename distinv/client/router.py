@@ -1,4 +1,4 @@
-"""Server discovery, selection and failover for a client.
+"""Server selection and failover for a client. `finder.py` supplies the servers.
 
 The client talks to one *current server*: the leader if it is known and reachable, or else any
 server that answers. The client leaves the current server as soon as it is down or silent, or
@@ -15,18 +15,17 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Protocol
 
-from distinv.client.availability import ConnectionProblems, ConnectionState, unreachable
-from distinv.client.dialer import Dialer
+from distinv.client.availability import ConnectionState, unreachable
+from distinv.client.finder import Finder
 from distinv.client.nearest import Nearest
-from distinv.client.retries import Backoff, LeaderProbe, SilenceDetector
-from distinv.client.servers import Server, ServerTable
+from distinv.client.retries import LeaderProbe, SilenceDetector
+from distinv.client.servers import Server
 from distinv.config import Limits, Timing
 from distinv.entry import Ballot, NodeId
 from distinv.errors import DistinvError, NoQuorum
 from distinv.transport.api import Address
-from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint, Incoming, LinkReset, Notice, PeerSeen
-from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping, Pong, Servers
+from distinv.wire.messages import Beacon, ClusterDissolved, Pong, Servers
 
 LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})
 """Failure reasons which mean that the server has no leader, or is not the leader."""
@@ -76,7 +75,7 @@ class Requests(Protocol):
 
 
 class Router:
-    """Finds the cluster's servers, and chooses the one that the client talks to."""
+    """Chooses the server that the client talks to."""
 
     def __init__(
         self,
@@ -91,39 +90,35 @@ class Router:
         medium: str | None = None,
         falls_back: bool = False,
     ) -> None:
-        self.table = ServerTable(limits.servers_max)
+        self._finder = Finder(
+            cluster_name=cluster_name,
+            endpoint=endpoint,
+            timing=timing,
+            limits=limits,
+            random=random,
+            targets=targets,
+            medium=medium,
+            falls_back=falls_back,
+            is_bound=lambda: requests.bound,
+            on_forgotten=self._forget_cluster,
+        )
+        self.table = self._finder.table
+        self.dialer = self._finder.dialer
+        self._problems = self._finder.problems
         self.current: NodeId | None = None
         self.leaderless = False
         """Whether the current server has no leader, and so cannot process commands."""
-        self._cluster_name = cluster_name
         self._endpoint = endpoint
         self._timing = timing
-        self._limits = limits
         self._random = random
-        self._targets = targets
         self._requests = requests
-        self._seek = encode(Discover(cluster_name))
-        self.dialer = Dialer(
-            medium=medium,
-            falls_back=falls_back,
-            endpoint=endpoint,
-            timing=timing,
-            discover=self._seek,
-            table=lambda: self.table,
-        )
-        self._problems = ConnectionProblems(cluster_name, has_key=bool(endpoint.key_prints))
         self._avoid: NodeId | None = None
         """The server that the client last left. The client picks it again only as a last resort."""
-        self._lost_at = 0
-        """Time when the current server was lost. Only servers seen since then count as alive."""
         self._settle_at: int | None = None
         """Time at which the client stops waiting for the leader, and picks the best server that has
         answered.
         """
         self._leader_probe = LeaderProbe(timing.client_ping_us, timing.client_named_us)
-        self._search_backoff = Backoff(random, timing.client_ping_us, timing.beacon_us)
-        self._search_at = 0
-        self._searched_at: int | None = None
         self._silence = SilenceDetector(timing)
         self._fell_silent: NodeId | None = None
         """The server that the client last left, if the client left because of a timeout."""
@@ -131,18 +126,9 @@ class Router:
         """A reported leader that has not answered this client's pings."""
         self._unreachable_since = 0
         self._calls_since: int | None = None
-        self._pings = 0
         self._nearest: Nearest | None = None
         """Latency-based server selection, used only on a shared log."""
         self._probes: list[Address] = []
-        self._forked: dict[NodeId, int] = {}
-        """Servers that are missing changes that this client has seen. Each value is the time of
-        detection.
-        """
-        self._duplicate_clusters: dict[int, int] = {}
-        """Ids of other clusters with the same name, with the time at which each was first seen."""
-        self._seen_at = 0
-        """Time of the last message from a server of this client's cluster."""
 
     @property
     def ready(self) -> bool:
@@ -213,27 +199,13 @@ class Router:
     # --- Incoming messages and events ---------------------------------------------------------
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
-        if beacon.cluster_name != self._cluster_name:
+        if not self._finder.admits(incoming, beacon, now, is_connected=self.current is not None):
             return
-        if not self._admit_cluster(incoming, beacon, now):
-            return
-        address = incoming.address
         if self.dialer.is_active:
-            self._displace_others(incoming.peer, address, now)
-            address = self.dialer.on_beacon(incoming.peer, address, now)
-        server = self.table.add_seen(incoming.peer, address, beacon.server_name, now)
-        if address == incoming.address:
-            server.beacon_at = now
-        server.follows = beacon.leader
-        server.role = beacon.role or server.role
+            self._displace_others(incoming.peer, incoming.address, now)
+        server = self._finder.record(incoming, beacon, now, is_connected=self.current is not None)
         if self._nearest is None and beacon.role in ("relay", "waiting") and beacon.cluster_id:
             self._nearest = Nearest(self._random, self._timing)
-        server.set_time_without_leader(beacon.no_quorum_us, now)
-        self.table.update_lag(server, beacon.commit)
-        if self._endpoint.connected(incoming.peer) and self._has_moved(server, now):
-            self._endpoint.forget(incoming.peer)
-        if not self._endpoint.connected(incoming.peer):
-            self._endpoint.connect(incoming.peer, address, now)
         if beacon.leader:
             self._learn_leader(beacon.leader, beacon.leader_address, beacon.ballot, now)
         if incoming.fresh:
@@ -250,79 +222,18 @@ class Router:
                 other.source_address = None
                 self._requests.link_lost(other.node)
 
-    def _has_moved(self, server: Server, now: int) -> bool:
-        """Return whether a server seems to have moved: its old address is silent, and its beacons
-        come from a new address.
-        """
-        if self.current is not None or now - self._lost_at < self._timing.client_ping_us:
-            return False
-        at = self._endpoint.address_of(server.node)
-        return at != server.source_address and not server.seen_since(self._lost_at)
-
-    def _admit_cluster(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
-        """Return whether a beacon comes from this client's cluster.
-
-        The client stays with the first cluster that it finds, because its session and data would be
-        invalid in any other. As an exception, a client with no session and no data may switch to
-        the beacon's cluster when its own servers are all unreachable.
-        """
-        endpoint = self._endpoint
-        if beacon.cluster_id and endpoint.cluster_id == 0:
-            endpoint.cluster_id = beacon.cluster_id
-            self._lost_at = now
-        if not incoming.foreign and beacon.cluster_id in (0, endpoint.cluster_id):
-            return incoming.peer not in self._forked
-        if self.dialer.is_stray(incoming.address):
-            return False
-        self._problems.foreign(incoming.address, beacon.cluster_id)
-        if len(self._duplicate_clusters) < self._limits.servers_max:
-            self._duplicate_clusters.setdefault(beacon.cluster_id, now)
-        if self.current is not None:
-            return False
-        if self._requests.bound:
-            # A cluster that ran at the same time as the client's own cannot be a restore of it.
-            if self._duplicate_clusters.get(beacon.cluster_id, now) >= self._seen_at:
-                self._problems.other_history = incoming.address
-            return False
-        if not self._all_servers_silent(now):
-            return False
-        endpoint.cluster_id = beacon.cluster_id
-        self._forget_cluster(now)
-        return True
-
     def on_dissolved(self, message: ClusterDissolved, now: int) -> None:
-        """Leave a dissolved cluster.
+        if self.current is None:
+            self._finder.on_dissolved(message, now)
 
-        Nothing is lost, because only a cluster without client data can dissolve.
-        """
-        named = message.cluster_name == self._cluster_name
-        if not named or message.cluster_id != self._endpoint.cluster_id:
-            return
-        if message.cluster_id and self.current is None and not self._requests.bound:
-            self._endpoint.cluster_id = 0
-            self._forget_cluster(now)
-
-    def _all_servers_silent(self, now: int) -> bool:
-        since = now - self._timing.suspect_ceiling_us
-        if self._lost_at > since:
-            return False
-        return not any(server.seen_since(since) for server in self.table.all())
-
-    def _forget_cluster(self, now: int) -> None:
-        for server in self.table.all():
-            self._endpoint.forget(server.node)
-        self.table = ServerTable(self._limits.servers_max)
+    def _forget_cluster(self) -> None:
         self._nearest = None
         self._avoid = None
-        self._lost_at = now
         self._requests.forget_cluster()
 
     def on_other_history(self, server: Server, now: int) -> None:
         """Stop using a server, because it lacks changes that this client has seen."""
-        self._problems.other_history = server.address
-        if len(self._forked) >= self._limits.servers_max:
-            del self._forked[next(iter(self._forked))]
-        self._forked[server.node] = now
+        self._finder.exclude(server, now)
         if server.node == self.current:
             self.leave(now, silent=False)
         self.table.remove(server.node)
@@ -333,9 +244,9 @@ class Router:
 
     def on_alive(self, server: Server, now: int) -> None:
         """Record a fresh message from a server, which proves that the server is alive."""
-        if server.node in self._forked:
+        if server.node in self._finder.forked:
             return
-        server.heard_at = self._seen_at = now
+        server.heard_at = self._finder.seen_at = now
         if server.node == self._unreachable:
             self._unreachable = None
         if self.current is None:
@@ -425,7 +336,7 @@ class Router:
         """Record that the current server is processing requests, and therefore has a leader."""
         if self.leaderless:
             self.leaderless = False
-            self._slow_down_search(now)
+            self._finder.slow_down(now)
 
     def on_link_reset(self, event: LinkReset, now: int) -> None:
         self._requests.link_lost(event.peer)
@@ -489,7 +400,7 @@ class Router:
         self._leader_probe.stop()
         self.leaderless = False
         self._silence.end()
-        self._slow_down_search(now)
+        self._finder.slow_down(now)
         if server.follows == 0:
             self._become_leaderless(now)
         self._requests.rewind(now)
@@ -511,7 +422,7 @@ class Router:
             self._nearest.begin(now, avoid=self.current)
         self._avoid = self.current
         self.current = None
-        self._lost_at = now
+        self._finder.lost_at = now
         self._leader_probe.stop()
         self.leaderless = False
         self._silence.end()
@@ -598,63 +509,28 @@ class Router:
         """Search for servers now, because a call was submitted. Searches are rate-limited."""
         if self._unreachable is not None and self._leader_probe.ping_at is None:
             self._leader_probe.ping_at = now  # The leader may be reachable by now.
-        if self.current is None and self._searched_at is not None:
-            self._search_at = min(self._search_at, self._searched_at + self._timing.client_ping_us)
+        if self.current is None:
+            self._finder.hurry()
 
     def _search_soon(self, now: int) -> None:
-        self._search_backoff.failures = 0
-        self._search_at = now
-        if self._searched_at is not None:
-            self._search_at = max(now, self._searched_at + self._timing.client_ping_us // 2)
+        self._finder.search_soon(now)
         self._settle_at = None
 
-    def _slow_down_search(self, now: int) -> None:
-        """Search for servers less often, because the current server is working."""
-        self._search_backoff.failures = 0
-        quiet = self._timing.link_idle_us
-        self._search_at = now + quiet + self._random.randrange(quiet)
-
     def _search(self, now: int) -> None:
-        targets = self._targets()[: 4 * self._limits.servers_max]
-        for address in targets:
-            self._endpoint.send_to(address, self._seek, now)
-        if self.dialer.is_active:
-            self.dialer.on_search(targets, now, is_urgent=not self._is_served)
-        self._searched_at = now
+        self._finder.search(now, is_urgent=not self._is_served)
         if self._is_served:
-            self._slow_down_search(now)
+            self._finder.slow_down(now)
             if self._nearest is not None:
                 self._nearest.begin(now)
             return
-        # If no server is usable, retry the servers that had a different history. Their data may
-        # have been restored in the meantime.
-        since = now - self._timing.beacon_us
-        self._forked = {node: at for node, at in self._forked.items() if at > since}
         for server in self.table.all():
             self.ping(server.node, now)
-        pause = self._search_backoff.interval_us()
-        if self._requests.has_calls:
-            pause = min(pause, self._timing.client_backoff_ceiling_us)
-        self._search_at = now + pause
+        self._finder.back_off(now, has_calls=self._requests.has_calls)
 
     def ping(self, node: NodeId, now: int) -> None:
-        """Ping a server. If the server is reported to have moved, also try its new address."""
-        endpoint, server = self._endpoint, self.table.get(node)
-        connected = endpoint.connected(node)
-        if server is not None and self.dialer.is_active:
-            self.dialer.on_ping(server, now, is_urgent=not self._is_served)
-        if server is not None and server.reported_address is not None:
-            asked = endpoint.address_of(node) if connected else server.address
-            if server.reported_address != asked and now >= server.seek_after:
-                server.seek_after = now + self._timing.client_ping_us // 2
-                endpoint.send_to(server.reported_address, self._seek, now)
-        if connected:
-            self._pings += 1
-            if self._nearest is not None:
-                self._nearest.on_ping(self._pings, now)
-            endpoint.send_now(node, encode(Ping(self._pings)), now)
-        elif server is not None and server.address and not self.dialer.is_tcp(server.address):
-            endpoint.connect(node, server.address, now)
+        number = self._finder.ping(node, now, is_urgent=not self._is_served)
+        if number is not None and self._nearest is not None:
+            self._nearest.on_ping(number, now)
 
     # --- Failure detection --------------------------------------------------------------------
 
@@ -729,12 +605,12 @@ class Router:
             self._ping_leader(now)
         if self._settle_at is not None and now >= self._settle_at:
             self._settle_at = None
-            best = self.table.best_alive(self._lost_at, self._avoid)
+            best = self.table.best_alive(self._finder.lost_at, self._avoid)
             if self.current is None and best is not None:
                 self._attach(best, now)
         if self._nearest is not None:
             self._find_nearest(self._nearest, now)
-        if now >= self._search_at:
+        if now >= self._finder.search_at:
             self._search(now)
         denied_at = self._denied_at()
         if denied_at is not None and now >= denied_at:
@@ -751,14 +627,14 @@ class Router:
         since = self._problems.denied_since
         if self.current is not None or since is None or self._calls_since is None:
             return None
-        return max(since, self._calls_since, self._lost_at) + self._timing.client_denied_us
+        return max(since, self._calls_since, self._finder.lost_at) + self._timing.client_denied_us
 
     def deadline(self) -> int:
         """Return the time at which to call `on_deadline`.
 
         The result is never None, because a search for servers is always scheduled.
         """
-        first = self._search_at
+        first = self._finder.search_at
         for time in (
             self._leader_probe.waits_until,
             self._leader_probe.ping_at,

@@ -96,6 +96,9 @@ class ServerTable:
 
     def __init__(self, servers_max: int) -> None:
         self._servers_max = servers_max
+        self.clear()
+
+    def clear(self) -> None:
         self._servers: dict[NodeId, Server] = {}
         self.leader: NodeId | None = None
         """The most recently reported leader, which may have failed since."""
