@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from attrs import evolve
 
-from distinv.errors import DistinvError, VersionMismatch
 from distinv.inventory.protocol.commands import (
     DeleteLocation,
     EnsureLocation,
@@ -20,7 +19,6 @@ from distinv.inventory.protocol.commands import (
     PutLocation,
 )
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.rejections import Reason, message_of
 from distinv.model import Location
 
 if TYPE_CHECKING:  # `calls` imports this module.
@@ -37,10 +35,9 @@ class LocationReopenedWarning(UserWarning):
     """
 
 
-def needs_fallback(call: Call[Any], error: DistinvError) -> bool:
-    """Return whether the command failed because a server does not support `EnsureLocation`."""
-    unknown = isinstance(error, VersionMismatch) or str(error) == message_of(Reason.NO_COMMAND, ())
-    return unknown and any(isinstance(each, EnsureLocation) for each in call.operations)
+def needs_fallback(call: Call[Any]) -> bool:
+    """Return whether the command contains `EnsureLocation`, which older servers do not support."""
+    return any(isinstance(each, EnsureLocation) for each in call.operations)
 
 
 def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:

@@ -26,6 +26,8 @@ from distinv.api.arguments import (
 from distinv.api.binding import AsyncMethod, blocking, described_as, value_type
 from distinv.api.past_arguments import moment_of, pinning_cursor, split_cursor
 from distinv.api.values import (
+    UNKNOWN_QUERY,
+    UPGRADE_SERVERS,
     Resolution,
     class_of,
     count_of,
@@ -38,7 +40,7 @@ from distinv.api.values import (
     resolution_of,
     state_number,
 )
-from distinv.errors import InvalidRequest
+from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
 from distinv.inventory.protocol.rules import LIMITS
@@ -109,10 +111,12 @@ class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
     def value(self, answer: bytes) -> T_co:
         """Decode the response.
 
-        If the query failed, raises NotFound or InvalidRequest. These errors have no seq.
+        If the query failed, raises NotFound, InvalidRequest or VersionMismatch, without a seq.
         """
         decoded = queries.decode_query_result(answer)
         if isinstance(decoded, queries.Failure):
+            if decoded.message == UNKNOWN_QUERY:
+                raise VersionMismatch(UPGRADE_SERVERS)
             raise class_of(decoded.code)(decoded.message)
         try:
             return self.read(decoded)

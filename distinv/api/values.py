@@ -319,6 +319,15 @@ _BY_CODE: dict[str, type[DistinvError]] = {
 }
 
 
+UNKNOWN_COMMAND = "The bytes are not a command."
+UNKNOWN_QUERY = "The bytes are not a query."
+"""Messages with which servers of protocols 1 and 2 reject a request of a later protocol."""
+UPGRADE_SERVERS = (
+    "The server runs an earlier release, which does not support this request. Upgrade all servers; "
+    "`distinv doctor` names those that hold back an upgrade."
+)
+
+
 def class_of(code: str) -> type[DistinvError]:
     """Return the exception class for an error code, or Rejected if the code is unknown."""
     return _BY_CODE.get(code, errors.Rejected)

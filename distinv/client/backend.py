@@ -100,8 +100,8 @@ class ClientBackend(Backend):
                 return await self.end(await self.begin(call, timeout))
             with self._tracer.command(self.cluster_name, kind_of(call.operations)) as trace:
                 return await self.end(await self.begin(call, timeout, trace))
-        except (InvalidRequest, VersionMismatch) as error:
-            if not needs_fallback(call, error):
+        except VersionMismatch:
+            if not needs_fallback(call):
                 raise
         existing = await self.query(query_builders.list_locations(timeout=timeout))
         return await self.send(without_ensure(call, existing), timeout)

@@ -19,7 +19,9 @@ from random import Random
 from typing import Any
 
 from attrs import asdict, evolve
+from msgspec.structs import replace
 
+from distinv.api.values import UNKNOWN_COMMAND, UPGRADE_SERVERS
 from distinv.client.availability import RETRY_AFTER, ConnectionState
 from distinv.client.cluster_requests import Poll, PollRequest, Polls, SessionClose, SessionCloser
 from distinv.client.history import HistoryCheck
@@ -619,6 +621,9 @@ class ClientSession:
         if message.session and not message.number:
             self._closer.rejected(message)
             return
+        # From protocol 3 on, this message can only mean that the command is malformed.
+        if message.detail == UNKNOWN_COMMAND and self._endpoint.protocol_of(server.node) < 3:
+            message = replace(message, reason="version_mismatch", detail=UPGRADE_SERVERS)
         self._stream.not_appended(message, now)
         self._router.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now

@@ -8,16 +8,15 @@ import pytest
 from inventory_kit import CheckedStore
 
 from distinv import (
-    InvalidRequest,
     Location,
     LocationReopenedWarning,
     PartitionedClient,
     UnknownItem,
+    VersionMismatch,
     calls,
 )
 from distinv.client.backend import ClientBackend
 from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, EnsureLocation
-from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.testing import MemoryCluster, jumping_clock
 
 
@@ -87,7 +86,7 @@ async def test_put_location_works_with_an_older_leader_if_sellable_is_none(
 
     async def begin_in_protocol_2(backend: ClientBackend, call: Any, timeout: float | None) -> Any:
         if any(isinstance(each, EnsureLocation) for each in call.operations):
-            raise InvalidRequest(str(error_of(Reason.NO_COMMAND)))
+            raise VersionMismatch("Upgrade all servers.")
         return await begin(backend, call, timeout)
 
     monkeypatch.setattr(ClientBackend, "begin", begin_in_protocol_2)
