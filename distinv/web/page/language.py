@@ -15,6 +15,7 @@ _NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
 """Matches a quantity entered in a form. Only seven integer digits are allowed, so that a scanned
 barcode is not mistaken for a quantity.
 """
+_QUOTED = re.compile(r"""(?<!\w)(['"])(.{1,60}?)\1(?!\w)""")
 
 
 class FormError(Exception):
@@ -39,6 +40,11 @@ class Language:
 
     def __call__(self, text: str, /, **values: object) -> str:
         return self.texts.get(text, text).format(**values)
+
+    def quoted_in(self, message: str) -> str:
+        """List the first names and values that an English message quotes."""
+        names = dict.fromkeys(found[2] for found in _QUOTED.finditer(message))
+        return ", ".join([self("“{name}”", name=name) for name in names][:8])
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
         """Format a quantity in the item's unit."""
