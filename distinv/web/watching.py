@@ -14,7 +14,7 @@ from functools import partial
 from weakref import WeakValueDictionary
 
 import anyio
-from starlette.responses import StreamingResponse
+from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from distinv.api.backend import backend_of
@@ -39,7 +39,7 @@ PAUSE_MAX_S = 0.8
 
 
 @operation("GET", "/watch", media=EVENT_STREAM)
-async def watch(call: Call, query: WatchQuery) -> str:
+async def watch(call: Call, query: WatchQuery) -> Response:
     """Stream changes, starting now or after a token.
 
     While nothing changes, a `progress` event is sent every second.
@@ -51,7 +51,7 @@ async def watch(call: Call, query: WatchQuery) -> str:
     # browser does not reconnect.
     first = await _read(call.client, own)
     filter_key = query.prefix, query.location, *query.kind
-    return _EventResponse(  # type: ignore[return-value]
+    return _EventResponse(
         _events(call.client, own, first, watch_after, filter_key),
         media_type=EVENT_STREAM,
         headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},

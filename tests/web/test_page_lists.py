@@ -18,8 +18,8 @@ from distinv import InvalidRequest, Page, VersionMismatch, calls
 from distinv.credentials import make_claims
 from distinv.testing import jumping_clock
 from distinv.web.page import listing
+from distinv.web.page.downloads import TABLES
 from distinv.web.page.language import LANGUAGES
-from distinv.web.page.list_tables import TABLES
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio

@@ -1,1 +1,1 @@
-"""The live page: HTML rendered from a `LiveStock`, with one style sheet and one script."""
+"""The live page: HTML rendered from a `LiveStock`, with a style sheet and a few scripts."""

@@ -8,15 +8,23 @@ from functools import partial
 from starlette.responses import Response
 
 from distinv.web.guards import ConcurrencyLimit
+from distinv.web.page import history, orders, overview, stocktakes
 from distinv.web.page.language import FormError
-from distinv.web.page.list_tables import TABLES
 from distinv.web.page.listing import Table
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.spreadsheets import attachment, csv_line
-from distinv.web.page.upload_store import StoredFile, cannot_store
+from distinv.web.page.upload_store import cannot_store
 from distinv.web.page.visit import Visit
 from distinv.web.problems import RequestError
+from distinv.web.temporary import StoredFile
 
+TABLES = {
+    "stock": overview.table,
+    "orders": orders.table,
+    "history": history.table,
+    "stocktake": stocktakes.table,
+}
+"""The lists that can be downloaded. Each function reads its filters from the visit's query."""
 DOWNLOADS_MAX = 4
 """Maximum number of lists that are being written at the same time."""
 ROWS_MAX = 1_048_575

@@ -205,12 +205,11 @@ async def _send(
 
 
 def _fields_of(visit: Visit, item: Item, point: int | None) -> Fields:
-    amount = "" if point is None else format(item.from_units(point).normalize(), "f")
     return {
         "name": _line(item.name),
         "unit": _line(item.unit),
         "scale": str(item.scale),
-        "reorder_point": amount.replace(".", visit.language.decimal),
+        "reorder_point": "" if point is None else visit.language.entry(point, item),
         "discontinued": "yes" if item.discontinued else "",
         "barcodes": "\n".join(map(_line, item.barcodes)),
     }

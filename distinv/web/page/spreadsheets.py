@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable
 from datetime import datetime
 from decimal import Decimal
 
-from starlette.responses import Response, StreamingResponse
+from starlette.responses import Response
 
 from distinv.files.workbook_loader import EXACT_IN_A_CELL
 from distinv.files.writing import as_text
 from distinv.web.page.language import Language
-from distinv.web.page.upload_store import StoredFile
+from distinv.web.temporary import StoredFile
 
 
 def separator_of(language: Language) -> str:
@@ -39,18 +39,5 @@ def _cell(value: str | Decimal | datetime | None, decimal_mark: str) -> str:
 
 
 def attachment(stored: StoredFile, stem: str) -> Response:
-    """Return a response that downloads a CSV file. `stem` must be safe to put in a header."""
-
-    async def parts() -> AsyncIterator[bytes]:
-        offset = 0
-        while part := stored.read(offset):
-            offset += len(part)
-            yield part
-
-    headers = {
-        "Cache-Control": "no-store",
-        "Content-Disposition": f'attachment; filename="{stem}-{datetime.now():%Y-%m-%d}.csv"',
-        "Content-Length": str(stored.size),
-        "X-Content-Type-Options": "nosniff",
-    }
-    return StreamingResponse(parts(), headers=headers, media_type="text/csv")
+    """Return a response that downloads a CSV file, with today's date in its name."""
+    return stored.download(f"{stem}-{datetime.now():%Y-%m-%d}.csv", "text/csv")

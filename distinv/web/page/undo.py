@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from distinv.errors import AlreadyExists, DistinvError, InsufficientStock
 from distinv.model import LedgerEntry, Receipt
+from distinv.web.page.listing import may_change
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
@@ -39,8 +40,7 @@ class Booking:
 
     def may_undo(self, visit: Visit) -> bool:
         """Return whether there is anything to undo, and the visitor's credential allows it."""
-        limits = visit.claims.locations if visit.claims else ()
-        if self.is_undone or (limits and not set(self.locations) <= set(limits)):
+        if self.is_undone or not may_change(visit, "read", self.locations):
             return False
         if self.entries is None:
             return visit.may("count")

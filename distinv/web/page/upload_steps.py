@@ -9,18 +9,17 @@ import re
 from contextlib import suppress
 from pathlib import Path
 from shutil import copyfileobj
-from tempfile import TemporaryDirectory
 
 import anyio.to_thread
-from attrs import evolve
 
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound
 from distinv.model import ImportReport
 from distinv.web.page.spreadsheets import separator_of
-from distinv.web.page.upload_store import StoredFile, UploadedFile
+from distinv.web.page.upload_store import UploadedFile
 from distinv.web.page.visit import Visit
+from distinv.web.temporary import StoredFile, temporary_path
 
 
 async def preview(visit: Visit, upload: UploadedFile) -> None:
@@ -84,28 +83,18 @@ async def undo(visit: Visit, upload: UploadedFile) -> None:
 async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> ImportReport:
     """Run the importer on a named copy of the file, and keep the rejected lines."""
     assert upload.content is not None
-    with TemporaryDirectory(prefix="distinv-upload-") as folder:
-        suffix = "".join(re.findall(r"\.[A-Za-z]{1,6}\Z", upload.name))  # It may tell the format.
-        path, rest = Path(folder, f"file{suffix}"), Path(folder, "rejected.csv")
+    suffix = "".join(re.findall(r"\.[A-Za-z]{1,6}\Z", upload.name))  # It may tell the format.
+    with temporary_path(f"file{suffix}", upload.name) as path:
+        rest = path.with_name("rejected.csv")
         await anyio.to_thread.run_sync(_copy, upload.content, path)
-        try:
-            report = await visit.client.import_file(
-                path,
-                import_id=upload.import_id,
-                on_error="skip",
-                dry_run=dry_run,
-                refused_to=rest,
-                **upload.options,
-            )
-        except InvalidRequest as error:
-            # The visitor knows the file by its own name.
-            error.args = (str(error).replace(str(path), upload.name),)
-            if isinstance(error, AnswerNeeded):
-                error.questions = tuple(
-                    evolve(each, text=each.text.replace(str(path), upload.name))
-                    for each in error.questions
-                )
-            raise
+        report = await visit.client.import_file(
+            path,
+            import_id=upload.import_id,
+            on_error="skip",
+            dry_run=dry_run,
+            refused_to=rest,
+            **upload.options,
+        )
         upload.rejected = None
         if report.refused:
             upload.rejected = await anyio.to_thread.run_sync(

@@ -8,15 +8,14 @@ from __future__ import annotations
 import secrets
 from collections.abc import Hashable, Sequence
 from datetime import UTC, datetime
-from tempfile import TemporaryFile
-from typing import IO, Any, Literal
-from weakref import finalize
+from typing import Any, Literal
 
 import anyio
 
 from distinv.model import Answer, ImportReport, Question, UndoReport
 from distinv.web.page.language import Language
 from distinv.web.problems import RequestError
+from distinv.web.temporary import StoredFile
 
 UPLOADS_MAX = 200
 UPLOADS_PER_VISITOR = 10
@@ -26,24 +25,6 @@ PREVIEW_AGE_S = 3600
 """Time after its last change for which an upload that is not booked yet is kept."""
 BOOKED_AGE_S = 12 * 3600
 """Time for which the result of a booking, and with it the Undo button, is kept."""
-
-
-class StoredFile:
-    """A temporary file that is deleted when nothing refers to it any more."""
-
-    def __init__(self) -> None:
-        self.file: IO[bytes] = TemporaryFile()  # noqa: SIM115
-        self.size = 0
-        finalize(self, self.file.close)
-
-    def finish(self) -> None:
-        """End the writing."""
-        self.file.flush()
-        self.size = self.file.tell()
-
-    def read(self, offset: int, size: int = 64 << 10) -> bytes:
-        self.file.seek(offset)
-        return self.file.read(size)
 
 
 class UploadedFile:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Hashable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -17,12 +18,14 @@ from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
 from distinv.web.page import upload_steps
 from distinv.web.page.language import FormError
+from distinv.web.page.listing import read_all
 from distinv.web.page.multipart import read_form
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.spreadsheets import attachment
-from distinv.web.page.upload_store import StoredFile, UploadedFile, UploadStore, cannot_store
+from distinv.web.page.upload_store import UploadedFile, UploadStore, cannot_store
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 from distinv.web.problems import RequestError
+from distinv.web.temporary import StoredFile
 
 OWNER_COOKIE = "distinv-uploads"
 IMPORTS_MAX = 4
@@ -52,7 +55,7 @@ class _Uploads:
     async def files(self, visit: Visit) -> Response:
         uploads = self._store.of(_owner(visit))[::-1]
         states = [(each.id, each.revision, each.state) for each in uploads]
-        if visit.request.method != "POST" and visit.is_unchanged(states):
+        if visit.is_unchanged(states):
             return visit.not_modified()
         return visit.render(
             "files", uploads=uploads, megabytes=FILE_BYTES_MAX >> 20, **await _choices(visit)
@@ -224,14 +227,10 @@ async def _choices(visit: Visit) -> dict[str, Any]:
     """Return the kinds of import that the visitor may choose, and the open stocktakes."""
     kinds = [kind for kind, right in _RIGHTS.items() if visit.may(right)]
     counts: list[Count] = []
-    after = None
-    try:
-        while visit.may("count"):
-            page = await visit.client.list_counts(after, 1_000, timeout=READ_TIMEOUT_S)
-            counts += [each for each in page if each.state == "open"]
-            if (after := page.next) is None:
-                break
-    except (Unavailable, OutcomeUnknown):
-        pass  # The page already warns of the outage, and the upload must stay reachable.
+    # In an outage, the page shows a warning, and the upload must stay reachable.
+    with suppress(Unavailable, OutcomeUnknown):
+        if visit.may("count"):
+            fetch = partial(visit.client.list_counts, timeout=READ_TIMEOUT_S)
+            counts = [each async for each in read_all(fetch) if each.state == "open"]
     locations = visit.locations()
     return {"kinds": kinds, "counts": [each for each in counts if each.location in locations]}

@@ -1,0 +1,63 @@
+"""Temporary files for imports and downloads."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory, TemporaryFile
+from typing import IO
+from weakref import finalize
+
+from attrs import evolve
+from starlette.responses import Response, StreamingResponse
+
+from distinv.errors import AnswerNeeded, InvalidRequest
+
+_PART_BYTES = 64 << 10
+
+
+class StoredFile:
+    """A file without a name on disk, which is freed when nothing refers to it any more."""
+
+    def __init__(self, file: IO[bytes] | None = None) -> None:
+        self.file = file or TemporaryFile()  # noqa: SIM115
+        finalize(self, self.file.close)
+        self.finish()
+
+    def finish(self) -> None:
+        """End the writing. Raises OSError."""
+        self.file.flush()
+        self.size = self.file.seek(0, os.SEEK_END)
+
+    def download(self, name: str, media: str) -> Response:
+        """Return a response that sends the file. `name` must be safe to put in a header."""
+
+        async def parts() -> AsyncIterator[bytes]:
+            for offset in range(0, self.size, _PART_BYTES):
+                yield os.pread(self.file.fileno(), _PART_BYTES, offset)
+
+        headers = {
+            "Cache-Control": "no-store",
+            "Content-Disposition": f'attachment; filename="{name}"',
+            "Content-Length": str(self.size),
+            "X-Content-Type-Options": "nosniff",
+        }
+        return StreamingResponse(parts(), headers=headers, media_type=media)
+
+
+@contextmanager
+def temporary_path(name: str, known_as: str = "") -> Iterator[Path]:
+    """Yield a path in a temporary directory. Errors call the file `known_as`, or else `name`."""
+    with TemporaryDirectory(prefix="distinv-") as folder:
+        path = Path(folder, name)
+        try:
+            yield path
+        except InvalidRequest as error:
+            names = str(path), known_as or name
+            error.args = (str(error).replace(*names),)
+            if isinstance(error, AnswerNeeded):
+                asked = [evolve(each, text=each.text.replace(*names)) for each in error.questions]
+                error.questions = tuple(asked)
+            raise
