@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from distinv.errors import StorageError
-from distinv.files.cell_formats import clean
-from distinv.files.table import INHERITED_CHARS, Table
+from distinv.files.cell_formats import clean, is_blank
+from distinv.files.corrections import INHERITED_CHARS
+from distinv.files.table import Table
 from distinv.files.writing import as_text, replacing, write_rows
 
 
@@ -22,6 +23,7 @@ def write_rejected(
     item's unit, such as kg. Raises StorageError if writing fails.
     """
     headings = [as_text(heading) for heading in table.headings]
+    headings += ["location"] if _needs_location(table) else []
     rows = _rows(table, rejected, in_units=in_units)
     try:
         with replacing(path) as part:
@@ -30,24 +32,35 @@ def write_rejected(
         raise StorageError(f"cannot write {str(path)!r}: {error.strerror}") from None
 
 
+def _needs_location(table: Table) -> bool:
+    """Return whether only the name of the sheet gives the location of the rows."""
+    columns = table.columns
+    return bool(table.location) and "location" not in columns.cells and not columns.by_location
+
+
 def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
     """Yield the rejected rows in a form that can be imported without the rest of the file.
 
-    An inherited order reference is filled in. With `in_units`, `25` is written as `25.0`, so that
-    it is still read in the item's unit.
+    An inherited order reference and the sheet's location are filled in. With `in_units`, `25` is
+    written as `25.0`, so that it is still read in the item's unit.
     """
     (reference, *_) = table.columns.cells.get("reference", (None,))
+    (location, *_) = table.columns.cells.get("location", (None,))
     (amount, *_) = table.columns.cells.get(table.wanted.amount, (None,))
     order = ""
     for row in table.cell_rows():
         cells = [*row.cells, *[""] * (len(table.headings) - len(row.cells))]
-        if reference is not None:
+        if reference is not None and table.kind == "orders":
             cells[reference] = cells[reference] or order
             order = str(cells[reference])[:INHERITED_CHARS]
         if row.line not in rejected:
             continue
         if in_units and amount is not None and str(cells[amount]).strip().isdigit():
             cells[amount] = f"{cells[amount]}.0"
+        if _needs_location(table):
+            cells.insert(len(table.headings), table.location)
+        elif table.location and location is not None and is_blank(cells[location]):
+            cells[location] = table.location
         problem = rejected[row.line]
         shown = [_as_cell(cell, is_literal=table.is_literal) for cell in cells]
         yield [*shown, as_text(problem) if problem[:1] in "=+-@" else problem]

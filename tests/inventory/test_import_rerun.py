@@ -176,3 +176,23 @@ def test_export_resaved_by_a_spreadsheet_is_checked_for_typos(shop: Shop) -> Non
     )
     assert [error.line for error in report.errors] == [3, 4]
     assert "did you mean '00417'" in report.errors[0].message
+
+
+def test_rejected_delivery_gains_no_reference_from_the_line_above(shop: Shop) -> None:
+    rest = shop.folder / "rest.csv"
+    shop.apply("sku,quantity,reference\nA,1,DN-7\nC,1,\n", "receive", refused_to=rest)
+    assert "DN-7" not in rest.read_text("utf-8")
+
+
+@pytest.mark.parametrize("more", [[], ["location"]])
+def test_rejected_line_keeps_the_location_of_its_sheet(shop: Shop, more: list[str]) -> None:
+    path, rest = shop.folder / "file.xlsx", shop.folder / "rest.csv"
+    with pytest.importorskip("xlsxwriter").Workbook(path) as book:
+        sheet = book.add_worksheet("north")
+        sheet.write_row(0, 0, ["sku", "quantity", *more])
+        sheet.write_row(1, 0, ["C", 3])
+    shop.store.put_location("north")
+    shop.store.import_file(path, kind="receive", refused_to=rest)
+    shop.store.put_item("C")
+    shop.store.import_file(rest, kind="receive")
+    assert shop.store.level("C", "north").on_hand == 3
