@@ -20,9 +20,10 @@ from distinv.api.arguments import metadata_of, with_defaults
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.files.cell_formats import exact, is_blank
 from distinv.files.columns import Wanted
+from distinv.files.corrections import flag_of
+from distinv.files.marked_cells import DETAILS
 from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.table import Row
-from distinv.files.words import NO, YES
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import (
     NO_METADATA,
@@ -49,6 +50,7 @@ _WHOLE = re.compile(r"[+-]?[0-9]{1,19}")
 _SHORTENED = re.compile(r"[0-9][.,][0-9]+E\+[0-9]+")
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 _ABOUT = ("reason", "reference", "note")
+_METADATA = frozenset((*_ABOUT, "occurred_at"))
 
 
 class ImportRow(ArrayStruct, frozen=True, gc=False):
@@ -117,10 +119,10 @@ def amount_of(value: Any, column: str) -> tuple[int, str]:
 
 def _text(row: Row, column: str) -> str | None:
     value = row.values.get(column)
-    if isinstance(value, str) and not _is_unicode(value):
-        raise InvalidRequest(f"{column} is not valid Unicode: {value!r:.60}")
-    if value is None or isinstance(value, str):
+    if value is None or (isinstance(value, str) and _is_unicode(value)):
         return value
+    if isinstance(value, str):
+        raise InvalidRequest(f"{column} is not valid Unicode: {value!r:.60}")
     if type(value) is int or (column != "sku" and type(value) is float):
         return str(value)
     raise InvalidRequest(
@@ -144,9 +146,8 @@ def _bool(row: Row, column: str) -> bool | None:
     value = row.values.get(column)
     if value is None or isinstance(value, bool):
         return value
-    word = str(value).strip().casefold()
-    if word in YES | NO:
-        return word in YES
+    if (flag := flag_of(value)) is not None:
+        return flag
     raise InvalidRequest(f"{column} must be true or false, not {value!r:.60}")
 
 
@@ -185,11 +186,11 @@ def _attributes(row: Row) -> Any:
 
 
 def _about(row: Row) -> Metadata:
+    if _METADATA.isdisjoint(row.values):
+        return NO_METADATA
     fields: dict[str, Any] = {name: _text(row, name) for name in _ABOUT if name in row.values}
     if "occurred_at" in row.values and not is_blank(row.values["occurred_at"]):
         fields["occurred_at"] = _time(row, "occurred_at")
-    if not fields:
-        return NO_METADATA
     if _SHORTENED.fullmatch(reference := fields.get("reference") or ""):
         raise InvalidRequest(
             f"the spreadsheet program has shortened the reference to {reference!r:.60}; format "
@@ -228,21 +229,26 @@ def _reader_of(
     """
 
     def read(row: Row) -> ImportRow:
-        if is_blank(row.values.get(column)):
+        values = row.values
+        cell = values.get(column)
+        # Most quantities are a few digits, which need no pattern.
+        is_simple = type(cell) is str and cell.isdecimal() and cell.isascii() and len(cell) < 19
+        if not is_simple and is_blank(cell):
             if needed:
                 raise InvalidRequest(f"{column} is missing; enter a number or delete the line")
             raise NothingToDo("without a quantity")
         sku = _sku(row)
-        quantity, written = amount_of(row.values[column], column)
-        row_location = _text(row, "location") or location
+        quantity, written = (int(values[column]), "") if is_simple else amount_of(cell, column)
+        row_location = ("location" in values and _text(row, "location")) or location
         if only and row_location != location:
             raise InvalidRequest(
                 f"this line is for location {row_location!r:.60}, but the stocktake covers only "
                 f"{location!r}; correct the location or delete the line"
             )
         check_sku(sku)
-        check_location(row_location)
-        unit = _text(row, "unit") or ""
+        if row_location != location:
+            check_location(row_location)
+        unit = ("unit" in values and _text(row, "unit")) or ""
         return ImportRow(row.line, sku, row_location, quantity, written, unit, _about(row))
 
     return read
@@ -364,15 +370,13 @@ class FileKind:
 
 
 _CHANGE = ("location", "unit", *_ABOUT)
-_DETAILS = ("barcode", "reorder_point")
-"""Columns that `item_details` reads."""
 
 FILE_KINDS = (
     FileKind(
         "items",
         "catalogue",
         Wanted(
-            ("sku",), ("name", "unit", "scale", "attributes", "discontinued", *_DETAILS), "stock"
+            ("sku",), ("name", "unit", "scale", "attributes", "discontinued", *DETAILS), "stock"
         ),
         _read_item,
         check_level,
@@ -398,7 +402,7 @@ FILE_KINDS = (
     FileKind(
         "set",
         "count",
-        Wanted(("sku", "on_hand"), (*_CHANGE, *_DETAILS), "stock"),
+        Wanted(("sku", "on_hand"), (*_CHANGE, *DETAILS), "stock"),
         _reader_of("on_hand"),
         _check_on_hand,
         _levels,

@@ -17,8 +17,8 @@ ERRORS = words_of(
 )
 """Spreadsheet errors as they appear in a CSV file, in several languages."""
 _QUANTITIES = ("returned_quantity", "cancelled_quantity", "subtract")
-_DETAILS = ("barcode", "reorder_point")
-"""Columns of a stock file that matter only for new items, which `item_details` judges later."""
+DETAILS = ("barcode", "reorder_point")
+"""Columns that `item_details` judges later. In a stock file they matter only for new items."""
 
 
 class Unreadable(str):
@@ -110,7 +110,7 @@ def settle(
         if type(cell) is str and cell in ERRORS and not is_literal:
             cell = error_cell(cell)
         has_own = has_own or (is_own and at in used and cell != "")
-        if type(cell) is Unreadable and amount and used.get(at) in _DETAILS:
+        if type(cell) is Unreadable and amount and used.get(at) in DETAILS:
             cell = str(cell)
         if type(cell) is Unreadable and at in used:
             unknown[at] = cell

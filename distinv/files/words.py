@@ -22,14 +22,6 @@ FRACTIONAL_UNITS = words_of(
 )
 """Units in which fractional quantities are common."""
 
-CANCELLED = words_of("cancel storn annul anul avbr makul zrus geannul void")
-"""Prefixes of order statuses, without accents, that indicate a cancelled order."""
-UNDECIDED = words_of("refund failed draft quote offer angebot entwurf")
-"""Prefixes of order statuses that leave it unclear whether the order was a sale.
-
-The prefixes are written without accents.
-"""
-
 PIECES = words_of(
     """pcs pc piece pieces x ea each unit units count nos no c62 stk stck st stück stueck pièces
     pièce pce pz pza ud uds szt stuks styck ks db qty"""
