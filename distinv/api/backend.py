@@ -124,10 +124,8 @@ class Backend(ABC):
 
     async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
         """Open an export, read the inventory into it, and write the file."""
-        from distinv.files.import_export import read_into  # `files` is loaded on first use.
-
         with closing(open_export()) as export:
-            last = await read_into(export, self)
+            last = await export.read(self)
             return await self.run_blocking(lambda: export.write(last))
 
     async def run_blocking(self, work: Callable[[], T]) -> T:

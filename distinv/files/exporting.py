@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import os
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from datetime import datetime
 from itertools import compress, groupby
@@ -18,9 +18,9 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Literal, TypeAlias, cast
 
+from distinv.api import query_builders
 from distinv.api.backend import Backend
-from distinv.api.query_builders import past_stock
-from distinv.errors import InvalidRequest, StorageError
+from distinv.errors import InvalidRequest, StorageError, VersionMismatch
 from distinv.files.barcodes import cell_of
 from distinv.files.cells import check_separator
 from distinv.files.workbook_loader import EXACT_IN_A_CELL
@@ -36,10 +36,12 @@ from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.history import SIGNALS, Kind
 from distinv.inventory.protocol.outcomes import ItemRow, ThresholdRow
 from distinv.inventory.protocol.queries import HistoryRow
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import ExportReport, Item, Level, LowStock, Page
 
 ExportKind: TypeAlias = Literal["levels", "items"]
 
+PAGE_ROWS = LIMITS.page_rows
 COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
@@ -106,16 +108,34 @@ class ConsistentExport:
         except BaseException:
             self._rows.close()
             raise
-        self.first_seq: int | None = None
-        """The seq at which the first page was read."""
 
     def close(self) -> None:
         self._rows.close()
 
-    def add(self, page: Iterable[Level | Item], as_of: int) -> None:
+    async def read(self, backend: Backend) -> int:
+        """Add a consistent snapshot of the inventory, and return the snapshot's seq."""
+        seqs = []
+
+        async def store(pages: AsyncIterator[Page[Any]], add: Callable[[Any], None]) -> None:
+            async for page in pages:
+                add(page)
+                seqs.append(page.as_of)
+
+        if self.needs_items:
+            await store(_pages(backend, query_builders.list_items), self.describe)
+        if self.what == "items":
+            await store(reorder_point_pages(backend), self._add_reorder_points)
+        listing = query_builders.list_levels if self.what == "levels" else query_builders.list_items
+        await store(_pages(backend, listing), self.add)
+        position = seqs[0], 0
+        while position[0] < seqs[-1]:
+            history = await backend.query(query_builders.history(position, PAGE_ROWS))
+            self._replay(row for row in history.rows if row.seq <= seqs[-1])
+            position = history.end
+        return seqs[-1]
+
+    def add(self, page: Iterable[Level | Item]) -> None:
         """Add one page of levels or items."""
-        if self.first_seq is None:
-            self.first_seq = as_of
         self._put(
             [
                 (each.sku, each.location, each.on_hand)
@@ -125,20 +145,18 @@ class ConsistentExport:
             ]
         )
 
-    def add_reorder_points(self, page: Page[LowStock]) -> None:
-        if self.first_seq is None:
-            self.first_seq = page.as_of
+    def _add_reorder_points(self, page: Page[LowStock]) -> None:
         self._put_points([(each.sku, each.reorder_point) for each in page])
 
     def _put_points(self, points: Iterable[tuple[str, int | None]]) -> None:
         self._rows.executemany("REPLACE INTO points VALUES (?, ?)", points)
 
-    def replay(self, history: Iterable[HistoryRow]) -> None:
+    def _replay(self, history: Iterable[HistoryRow]) -> None:
         """Replay, in order, the changes made since the first page was read."""
         for entry in history:
             for effect in effects_of(entry):
                 if effect.item is not None and self.needs_items:
-                    self.describe([effect.item], entry.seq)
+                    self.describe([effect.item])
                 if self.what == "levels":
                     self._put([(line.sku, line.location, line.on_hand) for line in effect.lines])
                 elif effect.item is not None:
@@ -162,12 +180,8 @@ class ConsistentExport:
     def needs_items(self) -> bool:
         return self._for_excel and self.what == "levels"
 
-    def describe(self, items: Iterable[ItemRow | Item], as_of: int) -> None:
-        """Store the names, units and scales of items. Replaying later changes keeps them
-        current.
-        """
-        if self.first_seq is None:
-            self.first_seq = as_of
+    def describe(self, items: Iterable[ItemRow | Item]) -> None:
+        """Store the names, units and scales of items."""
         rows = [(item.sku, item.name, item.unit, item.scale) for item in items]
         self._rows.executemany("REPLACE INTO items VALUES (?, ?, ?, ?)", rows)
 
@@ -246,6 +260,31 @@ class ConsistentExport:
             yield sku, sum(on_hand for *_, on_hand in group)
 
 
+async def _pages(
+    backend: Backend, listing: Callable[..., query_builders.PreparedQuery[Any]]
+) -> AsyncIterator[Page[Any]]:
+    after = None
+    while True:
+        yield (page := await backend.query(listing(after=after, limit=PAGE_ROWS)))
+        if (after := page.next) is None:
+            return
+
+
+async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[LowStock]]:
+    """Yield all reorder points, or none if the servers are too old to list them."""
+    after = None
+    while True:
+        try:
+            page = await backend.query(query_builders.list_reorder_points("", after, PAGE_ROWS))
+        except (InvalidRequest, VersionMismatch):
+            if after is not None:
+                raise
+            return
+        yield page
+        if (after := page.next) is None:
+            return
+
+
 async def export_past(
     backend: Backend, open_export: Callable[[], ConsistentExport], at: int | datetime
 ) -> ExportReport:
@@ -255,9 +294,10 @@ async def export_past(
             raise InvalidRequest("only levels can be exported at an earlier seq or time, not items")
         after = None
         while True:
-            page, items = await backend.query(past_stock(at, after, with_items=export.needs_items))
-            export.describe(items, page.as_of)
-            export.add(page, page.as_of)
+            query = query_builders.past_stock(at, after, with_items=export.needs_items)
+            page, items = await backend.query(query)
+            export.describe(items)
+            export.add(page)
             if (after := page.next) is None:
                 break
         return await backend.run_blocking(lambda: export.write(page.as_of))

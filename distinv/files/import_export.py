@@ -1,4 +1,4 @@
-"""Implementation of `import_file` and `export` on top of a `Backend`."""
+"""Implementation of `import_file` on top of a `Backend`."""
 
 from __future__ import annotations
 
@@ -25,11 +25,9 @@ from distinv.errors import (
 )
 from distinv.files.barcodes import CodeLookup
 from distinv.files.detection import check_options, open_table
-from distinv.files.exporting import ConsistentExport
 from distinv.files.import_history import undo_reference, undone_key
 from distinv.files.import_rows import kind_of
 from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, Batch, Import
-from distinv.files.item_details import reorder_point_pages
 from distinv.files.names import Names
 from distinv.files.order_booking import OrderBooking
 from distinv.files.order_import import OrderImport
@@ -38,7 +36,7 @@ from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
-from distinv.model import Count, ImportReport, Location, Page
+from distinv.model import Count, ImportReport, Location
 
 T = TypeVar("T")
 
@@ -331,35 +329,3 @@ async def _complete_batch(
 def _parts(names: Sequence[T], limit: int = LIMITS.lines_per_command) -> Iterator[Sequence[T]]:
     for first in range(0, len(names), limit):
         yield names[first : first + limit]
-
-
-async def read_into(export: ConsistentExport, backend: Backend) -> int:
-    """Add a consistent snapshot of the inventory to `export`, and return the snapshot's seq."""
-    export.first_seq = None
-    if export.needs_items:  # Read items first, so the history replay also updates them.
-        await _read_pages(backend, query_builders.list_items, export.describe)
-    if export.what == "items":
-        async for page in reorder_point_pages(backend):
-            export.add_reorder_points(page)
-    listing = query_builders.list_levels if export.what == "levels" else query_builders.list_items
-    last = await _read_pages(backend, listing, export.add)
-    position = export.first_seq or 0, 0
-    while position[0] < last:
-        history = await backend.query(query_builders.history(position, PAGE_ROWS))
-        export.replay(row for row in history.rows if row.seq <= last)
-        position = history.end
-    return last
-
-
-async def _read_pages(
-    backend: Backend,
-    listing: Callable[..., query_builders.PreparedQuery[Any]],
-    add: Callable[[Any, int], None],
-) -> int:
-    """Call `add` with each page and its seq, and return the last seq."""
-    after = None
-    while True:
-        page: Page[Any] = await backend.query(listing(after=after, limit=PAGE_ROWS))
-        add(page, page.as_of)
-        if (after := page.next) is None:
-            return page.as_of

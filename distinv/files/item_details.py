@@ -6,7 +6,7 @@ creates, so that a nightly stock file never overwrites the catalog, and never fa
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -24,6 +24,7 @@ from distinv.errors import (
 )
 from distinv.files.barcodes import barcodes_in
 from distinv.files.cell_formats import is_blank
+from distinv.files.exporting import reorder_point_pages
 from distinv.files.import_rows import ImportRow, amount_of
 from distinv.files.names import Names, ignoring
 from distinv.files.table import Row, Table
@@ -37,8 +38,8 @@ from distinv.inventory.protocol.commands import (
     SetThresholds,
 )
 from distinv.inventory.protocol.outcomes import ItemRow
-from distinv.inventory.protocol.rules import LIMITS, check_level
-from distinv.model import LowStock, Page, Question
+from distinv.inventory.protocol.rules import check_level
+from distinv.model import Question
 
 _LABELS = {"barcode": "barcodes", "reorder_point": "reorder points"}
 _NEW_ITEM = ItemRow("", "", "each", 0, {}, False, 0)
@@ -58,23 +59,6 @@ def with_barcodes(item: PutItem, barcodes: Sequence[str]) -> PutItemWithBarcodes
     *fields, about = astuple(item)
     fields += tuple(barcodes), about
     return PutItemWithBarcodes(*fields)
-
-
-async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[LowStock]]:
-    """Yield all reorder points, or none if the servers are too old to list them."""
-    after = None
-    while True:
-        try:
-            page = await backend.query(
-                query_builders.list_reorder_points("", after, LIMITS.page_rows)
-            )
-        except (InvalidRequest, VersionMismatch):
-            if after is not None:
-                raise
-            return
-        yield page
-        if (after := page.next) is None:
-            return
 
 
 class ItemDetails:

@@ -261,12 +261,10 @@ class PartitionedBackend(Backend):
         return AsyncStream(watch.more)
 
     async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
-        from distinv.files.import_export import read_into  # `files` is loaded on first use.
-
         with closing(open_export()) as export:
             await self._check_all()
             for client in self._clients:
-                await read_into(export, client)
+                await export.read(client)
             await self._check_all()
             export.exclude(routing.LAYOUT_SKU)
             return await self.run_blocking(lambda: export.write(NO_SEQ))
