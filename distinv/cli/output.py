@@ -97,7 +97,8 @@ def print_table(
     title = sanitize(title)
     cells = [[_cell(value) for value in row] for row in rows]
     right = [
-        bool(rows) and all(isinstance(row[at], int | float) for row in rows)
+        any(row[at] is not None for row in rows)
+        and all(isinstance(row[at], int | float | None) for row in rows)
         for at in range(len(columns))
     ]
     prose = [

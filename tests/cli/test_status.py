@@ -73,10 +73,10 @@ def test_status_table_format(capsys: pytest.CaptureFixture[str]) -> None:
         "-----  -----------  ----  ---  -----  ---  --------------  -------------  "
         "------------  ------",
         "east   unreachable  yes                                    10.0.0.3:4747",
-        "north  follower     yes   5    8      1    none for 3.2 s  10.0.0.1:4747  "
+        "north  follower     yes     5      8    1  none for 3.2 s  10.0.0.1:4747  "
         "state         digest",
-        "south  unreachable  yes               4                    10.0.0.2:4747",
-        "west   learner      no    5    8      1    none for 40 ms  10.0.0.4:4747  "
+        "south  unreachable  yes                 4                  10.0.0.2:4747",
+        "west   learner      no      5      8    1  none for 40 ms  10.0.0.4:4747  "
         "state         digest",
     ]
 
