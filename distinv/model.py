@@ -66,7 +66,7 @@ class Item:
     """Number of decimal places of `unit` that a quantity represents."""
     attributes: Mapping[str, AttributeValue] = field(factory=dict, hash=False)
     discontinued: bool = False
-    """Whether the item can no longer be received."""
+    """Whether the item can no longer be received or backordered."""
     version: int = 0
     """Seq of the last change to the item."""
     barcodes: tuple[str, ...] = field(default=(), kw_only=True)
@@ -389,7 +389,7 @@ class ChangeLine:
 
 @frozen
 class Change:
-    """A watch event: an applied command, an expired reservation, or a low-stock signal."""
+    """A watch event: an applied command, an expired reservation, or a signal."""
 
     token: str
     """Token to pass as `after`, on any server, to resume watching after this change."""
@@ -398,8 +398,8 @@ class Change:
     at: datetime
     kind: str
     """Type of change. This is a command's name (such as `ship` or `put_item`), `execute` for a
-    command with operations of several types, `expire`, or one of the signals `low_stock`,
-    `out_of_stock`, `back_in_stock` and `backorder_ready`.
+    command with operations of several types, `archive`, `expire`, or one of the signals
+    `low_stock`, `out_of_stock`, `back_in_stock` and `backorder_ready`. A `purchase` is a `ship`.
     """
     reason: str = ""
     reference: str | None = None

@@ -55,7 +55,7 @@ def put_item(
             1250 means 1.250 kg. Changing the scale converts the reorder point, rounding down.
         attributes: Custom attributes, which replace all existing ones.
         barcodes: Up to 100 barcodes for `find_items`, which replace all existing ones.
-        discontinued: Whether the item can no longer be received.
+        discontinued: Whether the item can no longer be received or backordered.
         if_version: Apply the command only if the item has this version. Pass 0 to require that the
             item does not exist yet.
         **options: See `CommandOptions`.
@@ -65,7 +65,7 @@ def put_item(
 
     Raises:
         StaleVersion: The item's version differs from `if_version`.
-        ItemNotEmpty: The unit or scale would change while the item has stock.
+        ItemNotEmpty: The unit or scale would change while the item has stock or backorders.
         Rejected: The unit would change while the item has a reorder point.
     """
     operation = commands.PutItem(
@@ -90,7 +90,7 @@ def put_item(
 def delete_item(
     sku: str, *, if_version: int | None = None, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
-    """Delete an item that has no stock.
+    """Delete an item that has no stock and no backorders, along with its reorder point.
 
     Args:
         sku: SKU of the item.
@@ -99,7 +99,7 @@ def delete_item(
 
     Raises:
         UnknownItem: The item does not exist.
-        ItemNotEmpty: The item still has stock.
+        ItemNotEmpty: The item still has stock or backorders.
         StaleVersion: The item's version differs from `if_version`.
     """
     operation = commands.DeleteItem(text(sku), exact_int(if_version), metadata_of(options))
@@ -157,7 +157,7 @@ def put_location(
 
 
 def delete_location(name: str, **options: Unpack[CommandOptions]) -> Call[Receipt]:
-    """Delete a location that has no stock.
+    """Delete a location that has no stock and no backorders.
 
     Args:
         name: Name of the location.
@@ -165,7 +165,7 @@ def delete_location(name: str, **options: Unpack[CommandOptions]) -> Call[Receip
 
     Raises:
         UnknownLocation: The location does not exist.
-        ItemNotEmpty: The location still has stock.
+        ItemNotEmpty: The location still has stock or backorders.
         InvalidLocation: The location is "main", which cannot be deleted.
     """
     return call_of(commands.DeleteLocation(text(name), metadata_of(options)), options, receipt_of)

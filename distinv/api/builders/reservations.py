@@ -163,7 +163,7 @@ def extend(
 ) -> Call[Reservation]:
     """Postpone the expiry of a held reservation.
 
-    This never shortens a reservation, and does not change a committed one.
+    This never shortens a reservation, and does not change one that is committed or waiting.
 
     Args:
         reservation: The reservation or its id.

@@ -266,8 +266,8 @@ def reverse(
         A receipt with the new levels.
 
     Raises:
-        NotFound: No command was accepted at `seq`, or one of its items or locations has been
-            deleted.
+        NotFound: No command was accepted at `seq`, it has been archived, or one of its items or
+            locations has been deleted.
         QuantityExceeded: `lines` exceed what remains. The error lists every such line.
         AlreadyExists: The command has already been reversed in full.
         InvalidRequest: The command moved no stock, or `location` or `restock` is given for a
