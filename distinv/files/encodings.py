@@ -76,6 +76,17 @@ _NOT_WESTERN = re.compile(
     # Two Chinese or Korean characters yield four different symbols or letters.
     r"|([\xa1-\xff])(?!\1)[\xa1-\xff]{3}"
 )
+_WESTERN = re.compile(
+    # Western text has one of these: an accented letter or a symbol between ASCII characters, or two
+    # accented letters within a word. Short words of other scripts yield none of them.
+    r"(?<![^\0-\x7f])(?:[«°µ×Øø€àèé]|(?<=[A-Za-z\d])[\xa0-ÿ]|[À-ÿ](?=[A-Za-z])|[\xa0-¿](?![@-~]))"
+    r"(?![^\0-\x7f])"
+    r"|[A-Za-z][ß-ÿ]{2}(?:[a-z]|\b)|[A-Z][À-Þ]{2}[A-Z]"
+    # Japanese characters start with one of the remaining bytes, and often end in an ASCII letter.
+    r"|(?<=[a-z\d])[’”“…™œšž](?![^\0-\x7f])|\s[–—•]\s|[ŒŠŽœ][a-z]{2}"
+)
+_CZECH_OR_TURKISH = re.compile(r"[ýþðÝÞÐ]|[ìù][a-z]")
+"""Matches letters that are rare in Western text, but whose bytes are common in these languages."""
 _KANA = re.compile(r"[ぁ-ヿ]{2}")
 """Matches Japanese syllables, which text in other encodings hardly ever yields in pairs."""
 _ALPHABETS = ("CYRILLIC", "GREEK", "HEBREW", "ARABIC", "THAI")
@@ -200,7 +211,8 @@ def _encoding_of(start: bytes, sample: bytes | None, given: str | None) -> tuple
     if _KANA.search(text := _decoded(sample, "cp932")):
         return "cp932", _guessed("Japanese (cp932)", text)
     words = _WORD.findall(text := _decoded(sample, "cp1252"))
-    if words and not any(map(_NOT_WESTERN.search, words)) and not _UTF8.search(start + sample):
+    is_western = _WESTERN.search(text) and not any(map(_NOT_WESTERN.search, words))
+    if is_western and not _CZECH_OR_TURKISH.search(text) and not _UTF8.search(start + sample):
         return "cp1252", _guessed("Windows-1252", text)
     raise _which_encoding(
         "the file is not valid UTF-8, and its encoding cannot be detected", sample

@@ -271,6 +271,29 @@ def name_in(folder: Path, name: str, written: str, **options: Any) -> str:
         return store.get_item("MUG").name
 
 
+SHORT_NAMES = [
+    ("gb18030", "T恤"),
+    ("cp932", "緑茶"),
+    ("cp932", "皿"),
+    ("cp950", "碗"),
+    ("cp1251", "шт"),
+    ("cp1251", "л"),
+    ("cp1250", "Zelený"),
+    ("cp1254", "Kaşık"),
+]
+
+
+@pytest.mark.parametrize(("encoding", "name"), SHORT_NAMES)
+def test_short_word_is_not_taken_for_western_text(tmp_path: Path, encoding: str, name: str) -> None:
+    with pytest.raises(AnswerNeeded, match="its encoding cannot be detected"):
+        name_in(tmp_path, name, encoding)
+
+
+@pytest.mark.parametrize("name", ["Süß", "AÇÃO", "Öl", "Ø 20", "£5", "Men’s", "a – b", "Œuf", "m²"])
+def test_one_western_word_is_enough(tmp_path: Path, name: str) -> None:
+    assert name_in(tmp_path, name, "cp1252") == name
+
+
 @pytest.mark.parametrize(("encoding", "name"), NAMES.items(), ids=NAMES)
 def test_unknown_encoding_is_offered_by_name(tmp_path: Path, encoding: str, name: str) -> None:
     with pytest.raises(AnswerNeeded, match=f"encoding='{encoding}'") as raised:
