@@ -14,7 +14,7 @@ from attrs import Factory, define
 
 from distinv.files.cell_formats import is_blank
 from distinv.files.corrections import is_negative
-from distinv.files.topics import Topic
+from distinv.files.topics import Topic, names_variant
 
 VALUES_MAX = 40
 """Maximum number of distinct values that are counted in one column."""
@@ -66,6 +66,8 @@ class Chunk:
 
     levels: Sequence[str]
     """A text for each row that identifies its SKU and location."""
+    lots: Sequence[str]
+    """The same with the row's lot or bin, if the file has such columns."""
     quantities: Sequence[str]
     has_negatives: bool
 
@@ -117,7 +119,9 @@ class Contents:
                     if negative:
                         self.with_negative.add(text)
         if self.values and (first := self.by_level) is not None:
-            pairs = zip(chunk.levels, texts, strict=True)
+            # A supplier may differ between the lots of an item, but a size must not.
+            levels = chunk.levels if names_variant(self.label) else chunk.lots
+            pairs = zip(levels, texts, strict=True)
             if any(first.setdefault(at, text) != text for at, text in pairs if text in self.values):
                 self.varies, self.by_level = True, None
 

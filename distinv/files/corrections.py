@@ -100,7 +100,7 @@ class Corrections:
             if any(each in stockless for each in types):
                 return "for products without stock of their own"
         if values.pop("translation", "") and is_blank(stock):
-            return "that only translate another line"
+            return "with only a translation of another line"
         return ""
 
     def _locate_order(self, values: dict[str, Any]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
@@ -29,7 +30,13 @@ from distinv.files.exporting import is_exported
 from distinv.files.headings import SCANNER_HEADINGS, heading_of, matches
 from distinv.files.json_cells import json_rows
 from distinv.files.missing_columns import is_number, missing_questions
-from distinv.files.places import mentions_place, mentions_stock
+from distinv.files.places import (
+    labeled_place,
+    mentions_place,
+    mentions_stock,
+    resembles,
+    sheet_place,
+)
 from distinv.files.questions import answer, asking
 from distinv.files.table import ReadingOptions, Table
 from distinv.files.topics import topic_of
@@ -40,6 +47,7 @@ FORMATS = ("csv", "json", "jsonl", "xlsx")
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
 _DIRECTION_ROWS = 200
+_DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ ?1)?")
 
 
 def check_options(options: ReadingOptions) -> None:
@@ -85,6 +93,11 @@ def open_table(
         headed = _with_headings(candidates, wanted, options, locations, content.encoding)
         table = headed or _without_headings(candidates, wanted, options, locations)
     table.kind = purpose.partition(" ")[0]
+    if table.is_json:  # An export of no rows is an empty file with a summary beside it.
+        table.may_be_empty = not content.start and os.path.isfile(f"{path}.json")
+    else:
+        is_own = table.is_export or is_exported(table.headings, is_workbook=True)
+        table.may_be_empty = is_own or table.headings[-1] == "problem"
     if not table.is_json and "location" in wanted.all:
         sheet = next(name for name, rows in candidates.items() if rows is table.source)
         _find_location(table, "" if content.encoding else sheet)
@@ -265,7 +278,8 @@ def _in_line(line: int, error: InvalidRequest) -> InvalidRequest:
 def _find_location(table: Table, sheet: str) -> None:
     """Use the location after which the sheet is named.
 
-    Raises AnswerNeeded if the sheet's name or a title only mentions a location.
+    Raises AnswerNeeded if the sheet's name or a title only mentions a location, or names one that
+    does not exist.
     """
     columns, amount = table.columns, table.wanted.amount
     similar = [name for name in table.locations if sheet and folded(name) == folded(sheet)]
@@ -279,12 +293,20 @@ def _find_location(table: Table, sheet: str) -> None:
         return
     titles = takewhile(lambda row: row.line < table.heading_line, table.source(0, 0))
     texts = [("the sheet's name", sheet)]
-    texts += [(f"line {row.line}", " ".join(map(str, row.cells))[:500]) for row in titles]
+    for row in titles:
+        cells = [text for cell in row.cells if (text := str(cell).strip())]
+        texts.append((f"line {row.line}", ": ".join(cells)[:500]))
+    table.has_title = len(texts) > 1 or not _DEFAULT_SHEET.fullmatch(sheet)
     for where, text in texts:
         words = _spaced(text)
         names = [name for name in table.locations if name != MAIN and _spaced(name) in words]
-        if not names and text == sheet and _may_be_new_location(sheet, table):
-            names = [sheet.strip()]
+        if not names and text == sheet:
+            names = [name for name in table.locations if name != MAIN and resembles(sheet, name)]
+        if not names and table.kind != "orders":  # Nothing can be sold at a new location.
+            names = [labeled_place(text)]
+            # The sheet of a delivery is often named after the supplier, such as "Paper Depot".
+            if text == sheet and (table.kind == "set" or {*table.locations} - {MAIN}):
+                names = [sheet_place(sheet)]
         if names := [name for name in names if any(map(str.isalpha, name))]:
             label = label_of(table.headings, columns.cells[amount][0])
             answers = [
@@ -293,12 +315,6 @@ def _find_location(table: Table, sheet: str) -> None:
             ]
             cause = f"{where} mentions the location {names[0]!r}, but no column holds locations"
             raise asking(Question("location", names[0], cause, tuple(answers)))
-
-
-def _may_be_new_location(sheet: str, table: Table) -> bool:
-    """Return whether a sheet has a name like `Branch South` in an inventory with several places."""
-    is_named = mentions_place(sheet) and topic_of(sheet) != "place" and not mentions_stock(sheet)
-    return is_named and table.kind == "set" and bool({*table.locations} - {MAIN})
 
 
 def _spaced(text: str) -> str:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from attrs import define, evolve
@@ -21,11 +22,14 @@ from distinv.files.contents import Chunk, Contents, number_of
 from distinv.files.corrections import direction_of, flag_of, is_negative
 from distinv.files.headings import LOTS, heading_of, matches
 from distinv.files.places import (
+    ends_in_place,
     existing_place,
+    means_main,
     mentions_place,
     mentions_stock,
     per_location,
     possible_place,
+    resembles,
 )
 from distinv.files.questions import answer
 from distinv.files.statuses import meaning_of, meaning_of_flag
@@ -47,6 +51,9 @@ _TEXTS = ("reason", "note")
 _CERTAIN = ("sold", "cancelled", "returned", "refunded")
 _DATE = re.compile(r"\d{1,4}[-./]\d\d?[-./]\d")
 _NO_WORD = re.compile(r"[\d@]")
+_CODE = re.compile(r"[^\W\d_]{1,12}[-_ ]?\d{0,3}")
+_NEGATION = re.compile(r"(no[nt]?|do ?n['’o]?t|nicht|keine?|ohne|sans|sin|niet)\b")
+_PAYMENT = re.compile(r"pay|zahl|paie|pag[oa]|betaal")
 _ADDRESS = re.compile(r"city|zip|postal|postcode")
 _BARE_CODE = re.compile(r"(reason|grund|motif)?(code|kod|codigo|codice|key|schlussel)")
 _LATER = re.compile(r"after|nachher")
@@ -112,11 +119,13 @@ class Evidence:
             rows, values = [layout.cells[at] for at in kept], [layout.values[at] for at in kept]
             layout.cells, layout.values = [], []
             quantities = _texts([each.get(self._wanted.amount, "") for each in values])
-            chunk = Chunk(
-                [f"{each.get('sku')}\0{each.get('location', '')}" for each in values],
-                quantities,
-                any(map(is_negative, set(quantities))),
-            )
+            levels = lots = [f"{each.get('sku')}\0{each.get('location', '')}" for each in values]
+            for at, heading in enumerate(
+                layout.headings if self._wanted.subject == "stock" else ()
+            ):
+                if heading_of(heading) in LOTS:
+                    lots = [f"{lot}\0{row[at]}" for lot, row in zip(lots, rows, strict=True)]
+            chunk = Chunk(levels, lots, quantities, any(map(is_negative, set(quantities))))
             self._rows += len(rows)
             self._has_negatives |= chunk.has_negatives
             self._has_locations |= any("location" in each for each in values)
@@ -201,8 +210,29 @@ class Evidence:
             is_filled = contents.values is None or _words(contents) or "+" in contents.label
             if is_filled and not is_ignored and contents.label not in places:
                 found = [*filter(None, [rule(contents, layout) for rule in rules])][:1]
-                questions += [_with_variant(question, contents) for question in found]
+                questions += [self._with_other_readings(each, contents, layout) for each in found]
         return questions
+
+    def _with_other_readings(
+        self, question: Question, contents: Contents, layout: _Layout
+    ) -> Question:
+        """Offer to read a column of unknown words as the location, or as a part of the SKU."""
+        if question.kind != "column":
+            return question
+        label, (*answers, last) = contents.label, question.answers
+        is_unknown = not contents.topic and not contents.numbers.rows
+        location = answer("read it as the location", columns={label: "location"})
+        is_placed = self._has_locations or layout.columns.by_location or location in answers
+        is_understood = any(
+            flag_of(word) is not None or meaning_of(word) or direction_of(word)
+            for word in _words(contents)
+        )
+        if is_unknown and not is_placed and not is_understood:
+            answers.append(location)
+        if contents.varies and (is_unknown or names_variant(label)):
+            way = "append it to the SKU after a hyphen"
+            answers.append(answer(way, columns={label: "variant"}))
+        return evolve(question, answers=(*answers, last))
 
     # --- rules ----------------------------------------------------------------------------------
 
@@ -245,19 +275,28 @@ class Evidence:
             return None
         known = [word for word in words if folded(word) in self._locations]
         if contents.topic in ("other", "money") or contents.values is None:
-            known = [] if columns.system else sorted(contents.locations)
+            # A category may have the name of a location, so most spellings are no evidence.
+            known = sorted(contents.locations) or (known if known == words else [])
+            known = [] if columns.system else known
         if label == _label(layout, "note"):
             return None
         if contents.topic != "place":  # Any number could equal the name of a numbered location.
             known = [word for word in known if number_of(word) is None]
+        if not known and contents.topic in ("", "place") and not self._has_locations:
+            known = self._similar_to_locations(words)
+        is_named = contents.topic == "place" or (
+            ends_in_place(label) and not contents.numbers.rows and not columns.system
+        )
         if known:
             text = f"contains location names, such as {known[0]!r:.60}"
-        elif (contents.topic == "place" and self._could_be_locations(contents)) or (
+        elif (is_named and self._could_be_locations(contents, layout)) or (
             not contents.topic and not used and 2 * sum(map(mentions_place, words)) > len(words)
         ):
             text = f"may contain locations{_examples(words)}"
         elif self._wanted.subject == "stock" and contents.varies and not self._has_locations:
-            if any(heading_of(each) in LOTS for each in layout.headings) or not _are_words(words):
+            # A count adds up its lines, and codes such as "A1" are usually its shelves.
+            are_codes = self._kind == "set" and all(map(_CODE.fullmatch, words))
+            if not _are_words(words) and not are_codes:
                 return None
             text = f"tells apart lines with the same SKU{_examples(words)}"
         else:
@@ -266,7 +305,14 @@ class Evidence:
             return competition("location", [label, used], f": {label!r:.60} {text}")
         return _ask(contents, text, {"location": "read it as the location"})
 
-    def _could_be_locations(self, contents: Contents) -> bool:
+    def _similar_to_locations(self, words: Sequence[str]) -> list[str]:
+        """Return the values that resemble existing locations, if they are more than chance."""
+        if MAIN in words and len(words) > 1:
+            return [MAIN]
+        similar = [word for word in words if any(resembles(word, at) for at in self._spellings)]
+        return similar if 2 * len(similar) > len(words) else []
+
+    def _could_be_locations(self, contents: Contents, layout: _Layout) -> bool:
         words = {folded(word) for word in _words(contents)}
         if words == {MAIN} or (_are_flags([*words]) and words != {"1"}):
             return False
@@ -274,8 +320,14 @@ class Evidence:
             return matches("location", contents.label)
         if self._locations:
             return True
-        # With only one location, a single name must be that location, and nothing else can be sold.
-        return self._wanted.subject == "stock" and len(words) != 1
+        if self._kind == "orders":  # Only the stock at the one location can be sold.
+            return False
+        if len(words) != 1:
+            return True
+        # A single name may be one of several branches, each with a file of its own.
+        (name, *_) = _words(contents)
+        is_only = layout.columns.system or self._kind == "count" or name.strip().isdigit()
+        return not is_only and not means_main(name)
 
     def _quantity(self, contents: Contents, layout: _Layout) -> Question | None:
         numbers, topic, subject = contents.numbers, contents.topic, self._wanted.subject
@@ -350,7 +402,7 @@ class Evidence:
         else:
             is_unknown = contents.topic == "" and not columns.system and not columns.by_location
             is_evident = is_unknown and _are_flags(words) and len(zeros) == 1 < len(words)
-            is_evident |= not columns.system and not STOCKLESS.isdisjoint(map(heading_of, zeros))
+            is_evident |= not columns.system and any(map(_means_untracked, zeros))
         text = f"may mark items whose stock is not tracked{_examples(words)}"
         return _ask(contents, text, ways) if is_evident else None
 
@@ -373,6 +425,11 @@ class Evidence:
                 or (self._kind == "adjust" and not self._has_negatives)
                 or (len(signs) > 1 and all(map(direction_of, words)))
             )
+            if self._kind == "adjust" and not self._has_negatives and self._is_mixed(contents):
+                # Another program's movements all have the same sign, but several reasons.
+                is_foreign = (contents.label, _label(layout, "quantity")) != ("reason", "quantity")
+                is_evident |= own == "reason" and is_foreign
+                is_evident |= not own and any(topic_of(word) == "reversal" for word in words)
         elif outward or skipped:
             is_evident = True
         elif topic == "reversal":
@@ -402,6 +459,7 @@ class Evidence:
         if topic in ("other", "money", "outflow"):
             # Words such as "credit" and "offer" are statuses only among other statuses.
             is_evident = not meanings.isdisjoint(_NOT_SOLD if None not in meanings else _CERTAIN)
+            is_evident |= "skip" in meanings and bool(_PAYMENT.search(heading_of(contents.label)))
             is_evident &= not columns.system
         elif topic == "reversal":
             is_evident = not contents.numbers.rows and {*map(flag_of, words)} != {False}
@@ -475,7 +533,8 @@ def _has_effect(values: dict[str, Any]) -> bool:
 
 
 def _texts(cells: Sequence[Any]) -> Sequence[str]:
-    if {*map(type, cells)} <= {str}:
+    with suppress(TypeError):
+        "".join(cells)  # This is the fastest test that every cell is a string.
         return cells
     return ["" if isinstance(cell, dict | list) else str(cell) for cell in cells]
 
@@ -492,13 +551,9 @@ def _are_quantities(contents: Contents) -> bool:
     return is_exact and 2 * numbers.rows > filled
 
 
-def _with_variant(question: Question, contents: Contents) -> Question:
-    """Offer to add a column to the SKU, if it tells apart lines with the same SKU."""
-    is_text = names_variant(contents.label) or not (contents.topic or contents.numbers.rows)
-    if not contents.varies or not is_text or question.kind != "column":
-        return question
-    way = answer("append it to the SKU after a hyphen", columns={contents.label: "variant"})
-    return evolve(question, answers=(*question.answers[:-1], way, question.answers[-1]))
+def _means_untracked(word: str) -> bool:
+    is_negated = _NEGATION.match(word.casefold()) and topic_of(word) == "tracking"
+    return heading_of(word) in STOCKLESS or bool(is_negated)
 
 
 def _are_words(words: Sequence[str]) -> bool:

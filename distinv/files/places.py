@@ -1,10 +1,11 @@
-"""Recognize headings that name the stock at one location, such as `Stock [North]`."""
+"""Recognize the names of locations in headings, titles and cells, such as `Stock [North]`."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from itertools import pairwise
 
 from distinv.files.headings import GROUPS, HEADING_CHARS, heading_of
 from distinv.files.questions import answer
@@ -19,6 +20,10 @@ _STOCK = frozenset().union(*GROUPS["on_hand"]) | words_of(
     quantidade ilosc saldo"""
 )
 _LINKS = words_of("on at in by per im en au a de du por je nach level levels")
+_DEFAULTS = words_of(
+    "main default standard primary hauptlager haupt principal principale all alle tous todos tutti"
+)
+_REPORTS = words_of("export import report list liste data daten sheet overview summary")
 _UNITS = FRACTIONAL_UNITS | PACKS | PIECES
 
 
@@ -33,6 +38,53 @@ def mentions_stock(heading: str) -> bool:
 
 def mentions_place(text: str) -> bool:
     return any(word in PLACES or word.removesuffix("s") in PLACES for word in _words(text))
+
+
+def means_main(name: str) -> bool:
+    """Return whether a name such as `Main warehouse` or `All` stands for the default location."""
+    return bool(rest := {*_words(name)} - PLACES) and rest <= _DEFAULTS
+
+
+def resembles(name: str, location: str) -> bool:
+    """Return whether one name is a part of the other, as `Leeds` is of `Leeds store`."""
+    one, other = ({*_words(each)} - PLACES - _STOCK for each in (name, location))
+    return any(map(str.isalpha, one & other)) and (one <= other or other <= one)
+
+
+def sheet_place(sheet: str) -> str:
+    """Return the location in a sheet's name such as `Stock Branch South`, or else ""."""
+    name = possible_place(sheet) or sheet.strip()
+    rest = [word for word in _words(name) if word not in PLACES and word not in _STOCK | _LINKS]
+    is_name = any(
+        len(word) < 4 if word.isdigit() else word not in _REPORTS and not topic_of(word)
+        for word in rest
+    )
+    return name if is_name and mentions_place(sheet) and not means_main(name) else ""
+
+
+def labeled_place(title: str) -> str:
+    """Return the location in a title such as `Warehouse: Leeds`, or else ""."""
+    parts = [part.strip() for part in title.split(":") if part.strip()]
+    names = [name for label, name in pairwise(parts) if topic_of(label) == "place"]
+    return names[0] if names and not means_main(names[0]) else ""
+
+
+def section_place(cells: Sequence[object], locations: Sequence[str]) -> str:
+    """Return the location if a row has nothing but its name, as in a grouped report, or else ""."""
+    texts = [text[:HEADING_CHARS] for cell in cells if (text := str(cell).strip())]
+    if not 0 < len(texts) <= 2:
+        return ""
+    if len(texts) == 1 and any(map(str.isalpha, texts[0])):
+        for name in locations:
+            if name != MAIN and _words(name) == _words(texts[0]):
+                return name
+    return labeled_place(texts[0] if len(texts) == 1 else ":".join(texts))
+
+
+def ends_in_place(heading: str) -> bool:
+    """Return whether a heading such as `Default warehouse` names a kind of location."""
+    is_open = topic_of(heading) in ("", "count", "status") and not mentions_stock(heading)
+    return is_open and not PLACES.isdisjoint(_words(heading)[-1:])
 
 
 def existing_place(heading: str, locations: Sequence[str]) -> str:

@@ -20,10 +20,13 @@ from distinv.files.corrections import MODIFIERS, Corrections, is_negative
 from distinv.files.evidence import Evidence, watched
 from distinv.files.marked_cells import settle
 from distinv.files.missing_columns import choices, missing_questions
-from distinv.files.questions import asking
-from distinv.model import Question
+from distinv.files.places import section_place
+from distinv.files.questions import answer, asking
+from distinv.files.topics import topic_of
+from distinv.model import MAIN, Question
 
 _READERS_MAX = 256
+_COLUMNS_SHOWN = 6
 _SAMPLED_ROWS = 50
 """Number of rows from which the answers to a question about an empty column are drawn."""
 _CORE = ("sku", "quantity", "on_hand", "location", "unit", "reference", "name", "reason", "note")
@@ -47,6 +50,8 @@ class ReadingOptions:
     changed_orders: str | None = None
     archived_orders: str | None = None
     unmatched_returns: str | None = None
+    repeated_lines: str | None = None
+    after_undo: str | None = None
     reference_prefix: str | None = None
 
 
@@ -198,6 +203,10 @@ class Table:
     is_json: bool = False
     is_listed: bool = False
     """Whether the user listed the columns because the file has no headings."""
+    may_be_empty: bool = False
+    """Whether distinv wrote the file, so that it is complete even if it has no rows."""
+    has_title: bool = False
+    """Whether a line above the headings or the name of the sheet could name a location."""
     has_scans: bool = False
     """Whether each row is a barcode scan that stands for one unit."""
     notes: list[str] = field(factory=list)
@@ -260,6 +269,8 @@ class Table:
         evidence = Evidence(self.kind, self.wanted, self.locations, self._note_prices)
         unusable: dict[str, int] | None = {}
         last: RowReader | None = None
+        has_rows = is_placed = False
+        section: tuple[int, str] | None = None
         for row, reader, cells, values, problem in self._lines():
             columns = reader.columns
             if reader is not last:
@@ -284,16 +295,27 @@ class Table:
                         skip = corrections.modify(part, columns.system)
                     except InvalidRequest as error:
                         problem = str(error)
+                is_placed = is_placed or "location" in part
                 if unusable is not None:
                     if reason := not problem and (skip or self._lack_of(part)):
                         unusable.setdefault(reason, row.line)
                     else:
                         unusable = None
+                    # An empty report may still have a total of 0.
+                    has_rows |= reason != "total" or number_of(str(part.get(amount))) != 0
                 yield Row(row.line, part, problem, "" if problem else skip)
+            if amount not in values and not (is_placed or section or self.is_json):
+                name = section_place(cells, self.locations)
+                section = (row.line, name) if name else None
             if not is_watched:
                 evidence.unwatched += 1
             elif not problem and not skip:
                 evidence.add(reader.headings, columns, cells, values)
+        if not has_rows and not self.may_be_empty:
+            raise InvalidRequest(
+                "nothing can be imported: the file has no rows; check the filters of the export "
+                "that produced it"
+            )
         if unusable:  # A SKU such as "Total" is judged later, against the existing items.
             unusable.pop("total", None)
         if unusable and (question := self._unusable(unusable)):
@@ -303,6 +325,31 @@ class Table:
         labels = {name: self.heading_for(name) for name in MODIFIERS}
         if questions := [*evidence.questions(), *corrections.questions(labels, [*mapped])]:
             raise asking(*questions)
+        if has_rows and not is_placed and amount and self.kind != "count":
+            self._check_default_location(section)
+
+    def _check_default_location(self, section: tuple[int, str] | None) -> None:
+        """Say that the default location is used, if the user could have meant another.
+
+        Raises AnswerNeeded if there is a `section`: a line with only the name of a location.
+        """
+        if section is not None:
+            amount, (line, name) = self.wanted.amount, section
+            text = (
+                f"line {line} names the location {name!r:.60}, perhaps for the lines below it; add "
+                "a column with the location of each line"
+            )
+            label = "" if self.is_listed else self.heading_for(amount)
+            way = answer(f"book every line at {MAIN!r}", columns={label: f"{amount}@{MAIN}"})
+            raise asking(Question("location", name, text, (way,) if label else ()))
+        ignored = [each for each in self.unused if topic_of(each) != "money"]
+        if ignored or self.has_title or {*self.locations} - {MAIN}:
+            note = f"no location was read from the file, so every line is booked at {MAIN!r}"
+            if ignored and self.columns.system is None:
+                shown = ", ".join([f"{each!r:.40}" for each in ignored[:_COLUMNS_SHOWN]])
+                more = ", …" if ignored[_COLUMNS_SHOWN:] else ""
+                note += f"; check that no ignored column holds locations ({shown}{more})"
+            self.notes.append(note)
 
     def _lines(self) -> Iterator[tuple[CellRow, RowReader, Sequence[Any], dict[str, Any], str]]:
         """Yield each raw row with its reader, its cells, its values and its problem."""

@@ -27,12 +27,12 @@ _PLACES = """location warehouse whse wh store shop branch outlet site depot faci
     magazyn sklep lokalizacja sklad butik varasto storage loc building centro ablageort storeroom
     stockroom showroom godown lagerhalle aussenlager hauptlager betriebsstatte werk plant
     almoxarifado gudang depo raktar prodejna pobocka oddzial myymala toimipiste
-    склад магазин 倉庫 店舗 仓库"""
+    lagerstatte stored centre center склад магазин 倉庫 店舗 仓库"""
 PLACES = words_of(_PLACES)
 _AROUND_PLACES = """name code id no nr number stock inventory from to source target destination pos
     retail pickup fulfillment fulfilment ship delivery receiving bezeichnung nummer ziel quell von
     nach nom de du del di nombre codigo nome codice naam nazwa kod s
-    description label title origen destino"""
+    description label title origen destino at in distribution"""
 _AROUND = f"(?:{'|'.join(_AROUND_PLACES.split())}){{0,3}}"
 _PLACE = re.compile(f"{_AROUND}(?:{'|'.join(_PLACES.split())}){{1,2}}{_AROUND}")
 
@@ -73,7 +73,7 @@ _STEMS: tuple[tuple[Topic, str], ...] = (
         """count_ counts counted recount physical actual found_ stocktake tally istmenge istbestand
         onshelf newstock newqty newquantity neuerbestand nouveaustock ist gezahlt zaehl zahlmenge
         zahlbestand inventur comptage compte_ comptee reel_ reelle conteo recuento contad fisic
-        contegg contat telling geteld spis""",
+        contegg contat rilevat telling geteld spis""",
     ),
     (
         "pack",
