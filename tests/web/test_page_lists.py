@@ -14,7 +14,7 @@ import pytest
 import test_page
 from test_page import COUNT, KEY, MUG, cells
 
-from distinv import InvalidRequest, Page, VersionMismatch, calls
+from distinv import Page, VersionMismatch, calls
 from distinv.credentials import make_claims
 from distinv.testing import jumping_clock
 from distinv.web.page import listing
@@ -302,14 +302,13 @@ async def test_scan_keeps_a_count_that_another_process_adds_meanwhile(shop, monk
     assert await counted(shop) == {"MUG": -3}
 
 
-@pytest.mark.parametrize("error", [VersionMismatch, InvalidRequest])
-async def test_scans_count_once_on_servers_that_cannot_add(shop, monkeypatch, error):
+async def test_scans_count_once_on_servers_that_cannot_add(shop, monkeypatch):
     await shop.client.open_count()
     record = type(shop.client).record_count
 
     async def without_add(client, *args, add=False, **options):
         if add:
-            raise error("The bytes are not a command.")
+            raise VersionMismatch
         return await record(client, *args, **options)
 
     monkeypatch.setattr(type(shop.client), "record_count", without_add)

@@ -5,10 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from zlib import crc32
 
-from distinv.errors import IdempotencyKeyReused, InvalidRequest, Rejected, VersionMismatch
+from distinv.errors import IdempotencyKeyReused, Rejected, VersionMismatch
 from distinv.model import Count, CountLine, Item
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import needs_upgrade
 from distinv.web.page.visit import Visit
 
 
@@ -36,15 +35,15 @@ async def add(visit: Visit, number: int, sku: str, quantity: int) -> None:
         try:
             await client.record_count(number, {sku: quantity}, add=True, idempotency_key=key)
             return
-        except (InvalidRequest, VersionMismatch, Rejected) as error:
-            if not needs_upgrade(error) and type(error) is not Rejected:
+        except (VersionMismatch, Rejected) as error:
+            if type(error) not in (VersionMismatch, Rejected):
                 raise
             line = _line_of(await client.get_count(number), sku)
             if line is not None and line.superseded:
                 raise FormError(
                     _("Not counted: the line for {sku} is superseded. Enter a new total.", sku=sku)
                 ) from None
-            if not needs_upgrade(error):
+            if isinstance(error, Rejected):
                 raise
         total = quantity + (line.counted if line else 0)
         await client.record_count(number, {sku: total}, idempotency_key=key)
@@ -67,9 +66,7 @@ async def take_back(visit: Visit, number: int, sku: str, *, whole_line: bool) ->
     if whole_line or line.counted <= 1:
         try:
             await client.remove_from_count(number, [sku])
-        except (InvalidRequest, VersionMismatch) as error:
-            if not needs_upgrade(error):
-                raise
+        except VersionMismatch:
             raise FormError(
                 _("The servers need an upgrade to remove a line. Enter the right total instead.")
             ) from None

@@ -17,7 +17,6 @@ from starlette.responses import Response
 from distinv import calls
 from distinv.errors import (
     DistinvError,
-    InvalidRequest,
     ItemNotEmpty,
     StaleVersion,
     UnknownItem,
@@ -27,7 +26,6 @@ from distinv.inventory.protocol.barcodes import BARCODE_ATTRIBUTES, BARCODES_MAX
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Item
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import needs_upgrade
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit
 
@@ -96,7 +94,7 @@ async def _save(visit: Visit) -> Response:
     except (DistinvError, FormError) as error:
         shared = error.codes if isinstance(error, _SharedCodes) else ""
         outdated = FormError(_("The servers need an upgrade to store barcodes."))
-        visit.fail(outdated if needs_upgrade(error) else error)
+        visit.fail(outdated if isinstance(error, VersionMismatch) else error)
     else:
         await visit.catch_up(seq)
         if visit.query.get("back"):
@@ -170,7 +168,7 @@ async def _read(visit: Visit, sku: str) -> tuple[Item, int | None]:
     item = await visit.client.get_item(sku, timeout=READ_TIMEOUT_S)
     try:
         return item, await visit.client.get_reorder_point(sku, timeout=READ_TIMEOUT_S)
-    except (InvalidRequest, VersionMismatch):  # The server's protocol is older than 3.
+    except VersionMismatch:  # The server's protocol is older than 3.
         await visit.catch_up(item.as_of)
         return item, visit.stock.copy.reorder_points.get(sku)
 

@@ -26,8 +26,6 @@ _DOWNLOAD_ROWS = 1_000
 _QUERIES_MAX = 5
 """Maximum number of queries for one screen. A server ends a query after a bounded scan."""
 _TRAIL_MAX = 30
-_NOT_UNDERSTOOD = ("The bytes are not a command.", "The bytes are not a query.")
-"""Messages with which servers of protocols 1 and 2 reject a newer request."""
 _CURSOR = re.compile(r"([0-9]{1,17})(?:-([0-9]{1,17}))?")
 
 
@@ -86,7 +84,7 @@ async def read_screen(visit: Visit, source: Callable[[Visit], Fetch[T]]) -> Scre
         return None
     except (DistinvError, FormError) as error:
         outdated = FormError(_("The servers need an upgrade for this search."))
-        visit.fail(outdated if needs_upgrade(error) else error)
+        visit.fail(outdated if isinstance(error, VersionMismatch) else error)
         return Screen()
     passed = [each[0] for each in trail[-_TRAIL_MAX:]]
     last = "-".join(map(str, cursor)) if isinstance(cursor, tuple) else str(cursor)
@@ -138,11 +136,6 @@ def scanned_sku(visit: Visit, code: str) -> str | None:
             _("Several items have this barcode. Enter one of: {skus}.", skus=", ".join(skus[:10]))
         )
     return skus[0] if skus else None
-
-
-def needs_upgrade(error: Exception) -> bool:
-    """Return whether a request failed because a server does not support protocol 3."""
-    return isinstance(error, VersionMismatch) or str(error) in _NOT_UNDERSTOOD
 
 
 def may_change(visit: Visit, right: str, locations: Iterable[str | None]) -> bool:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import anyio
 from starlette.responses import Response
 
-from distinv.errors import DistinvError, InvalidRequest, StaleVersion, VersionMismatch
+from distinv.errors import DistinvError, StaleVersion, VersionMismatch
 from distinv.model import MAIN, Count, CountLine, Item
 from distinv.web.page import counting
 from distinv.web.page.language import FormError
@@ -19,7 +19,6 @@ from distinv.web.page.listing import (
     cooperatively,
     item_of,
     may_change,
-    needs_upgrade,
     page_number,
     read_all,
     scanned_sku,
@@ -137,14 +136,14 @@ async def _apply(visit: Visit, number: int) -> Response:
     version = visit.number("version") if "version" in visit.query else None
     try:
         receipt = await apply(if_version=version)
-    except (StaleVersion, InvalidRequest, VersionMismatch) as error:
+    except (StaleVersion, VersionMismatch) as error:
         count = await visit.client.get_count(number)
         if count.state == "open" and version not in (None, count.version):
             _ = visit.language
             raise FormError(
                 _("Nothing was booked, because the differences have changed. Check them again.")
             ) from None
-        if not needs_upgrade(error):
+        if isinstance(error, StaleVersion):
             raise
         receipt = await apply()  # Older servers cannot check the version themselves.
     return await visit.booked(receipt, "/ui/stocktake", id=number)
