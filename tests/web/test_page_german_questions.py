@@ -11,12 +11,11 @@ import pytest
 from distinv import Answer, Question, files
 from distinv.files.import_rows import FILE_KINDS
 from distinv.web.page.language import LANGUAGES
-from distinv.web.page.visit import _TEMPLATES
+from distinv.web.page.visit import macros
 
 
 def german(macro, *arguments, kind="set"):
-    context = {"_": LANGUAGES["de"], "upload": {"options": {"kind": kind}}}
-    words = _TEMPLATES.get_template("upload_words.html").make_module(context)
+    words = macros("upload_words", LANGUAGES["de"], upload={"options": {"kind": kind}})
     return " ".join(re.sub("<.*?>", " ", str(getattr(words, macro)(*arguments))).split())
 
 

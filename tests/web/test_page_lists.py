@@ -207,6 +207,12 @@ async def test_open_orders_are_merged_paged_and_filtered(shop, monkeypatch):
     assert [row["Order"] for row in await download(shop, "orders")] == [*"134567"]
 
 
+async def test_downloads_name_movements_and_states_as_the_page_does(shop):
+    await shop.client.reserve({"MUG": 1})
+    for table, word in ("history", "Eingang"), ("orders", "Reserviert"):
+        assert f';"{word}";' in await shop.text(f"/ui/download?table={table}&lang=de")
+
+
 async def test_order_shows_its_goods_and_ships_once(shop):
     path = "/ui/order?id=1"
     order = await shop.client.backorder({"MUG": 8})

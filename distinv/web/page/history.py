@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from datetime import date, datetime, time
+from functools import cache
 
 from starlette.responses import Response
 
@@ -11,7 +12,7 @@ from distinv.model import Cursor, LedgerEntry, Page
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, Row, Table, item_of, read_all, read_screen, sku_filter
 from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+from distinv.web.page.visit import READ_TIMEOUT_S, Visit, macros
 
 
 def routes() -> list[PageRoute]:
@@ -28,6 +29,7 @@ async def _history(visit: Visit) -> Response:
 
 async def table(visit: Visit) -> Table:
     _, fetch = visit.language, _entries(visit)
+    kind = cache(macros("parts", _).kind)
 
     async def rows() -> AsyncIterator[Row]:
         async for entry in read_all(fetch):
@@ -35,7 +37,7 @@ async def table(visit: Visit) -> Table:
             yield (
                 *(entry.at, item.sku, item.name, entry.location),
                 *(item.from_units(entry.delta), item.from_units(entry.on_hand_after), item.unit),
-                *(entry.kind, entry.reason, entry.reference, entry.note, entry.actor),
+                *(str(kind(entry.kind)), entry.reason, entry.reference, entry.note, entry.actor),
             )
 
     headings = [_("Time"), _("SKU"), _("Name"), _("Location"), _("Change"), _("On hand"), _("Unit")]

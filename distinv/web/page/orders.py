@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from functools import partial
+from functools import cache, partial
 from typing import Literal, NamedTuple
 
 from starlette.responses import Response
@@ -23,7 +23,7 @@ from distinv.web.page.listing import (
     sku_filter,
 )
 from distinv.web.page.routes import PageRoute
-from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+from distinv.web.page.visit import READ_TIMEOUT_S, Visit, macros
 
 _LINES = 100
 _OPEN: tuple[ReservationState, ...] = ("held", "committed", "waiting")
@@ -110,13 +110,14 @@ async def _advance(visit: Visit) -> Response:
 
 async def table(visit: Visit) -> Table:
     _, fetch = visit.language, _reservations(visit)
+    state = cache(macros("list_parts", _).state)
 
     async def rows() -> AsyncIterator[Row]:
         async for order in read_all(fetch):
             for line in _lines_of(visit, order):
                 item, numbers = line.item, (line.open, line.shipped, line.cancelled, line.missing)
                 yield (
-                    *(str(order.id), order.reference, order.created_at, order.state),
+                    *(str(order.id), order.reference, order.created_at, str(state(order.state))),
                     *(item.sku, item.name, line.location),
                     *map(item.from_units, numbers),
                     item.unit,

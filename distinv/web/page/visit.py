@@ -22,7 +22,7 @@ from distinv.model import MAIN, Item, Receipt, Shortage
 from distinv.web.conditions import for_query
 from distinv.web.guards import headers_of
 from distinv.web.idempotency import KeysInUse
-from distinv.web.page.language import FormError, QuantityQuestioned, choose_language
+from distinv.web.page.language import FormError, Language, QuantityQuestioned, choose_language
 from distinv.web.page.routes import PageRoute, Section
 from distinv.web.problems import RequestError
 
@@ -53,6 +53,11 @@ _HEADERS = {
     "Referrer-Policy": "same-origin",
     "X-Content-Type-Options": "nosniff",
 }
+
+
+def macros(template: str, language: Language, **values: Any) -> Any:
+    """Return the macros of a template, for text that is needed outside a page."""
+    return _TEMPLATES.get_template(f"{template}.html").make_module({"_": language, **values})
 
 
 def new_key() -> str:
