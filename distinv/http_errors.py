@@ -91,7 +91,7 @@ def make_problem(status: int, code: str, detail: str) -> Problem:
     """Build an HTTP error response from a status, an error code and a message."""
     body = {"type": "about:blank", "title": HTTPStatus(status).phrase, "status": status}
     return Problem(
-        {**body, "code": code, "detail": detail, "retryable": status == 503},
+        {**body, "code": code, "detail": detail, "retryable": status in (429, 503)},
         status,
         {"Cache-Control": "no-store", "Content-Type": "application/problem+json"},
     )

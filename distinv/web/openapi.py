@@ -14,7 +14,6 @@ from distinv.web.docstrings import description_of
 from distinv.web.files import EXPORT_MEDIA
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation
 from distinv.web.problem_schema import problem_schema
-from distinv.web.requests import MOMENTS
 from distinv.web.schemas import Schemas, reference
 from distinv.web.watching import EVENT_STREAM
 
@@ -173,8 +172,6 @@ def _part(each: Operation, name: str, schemas: Schemas) -> dict[str, Any]:
 
 def _query(kind: type[msgspec.Struct], schemas: Schemas) -> list[dict[str, Any]]:
     found = schemas.inline(kind, is_query=True)
-    for name in found["properties"].keys() & MOMENTS:
-        found["properties"][name]["description"] = "A seq, or an ISO 8601 time with a time zone."
     parameters = []
     for name, schema in found["properties"].items():
         parameter = {"name": name, "in": "query", "required": name in found["required"]}

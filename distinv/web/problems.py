@@ -14,9 +14,10 @@ from distinv.http_errors import RETRY_AFTER_S, make_problem, problem_of
 _WORDS = {
     "with put_item": "with PUT /items/SKU",
     "with put_location": "with PUT /locations/NAME",
+    "counts requires a stocktake": "counts requires a stocktake, as `count=ID`",
     "`resolve(error.idempotency_key)`": "the `outcome` link",
 }
-"""Maps Python method names in error messages to the equivalent HTTP requests."""
+"""Maps the advice in error messages to its equivalent over HTTP."""
 
 RequestCode: TypeAlias = Literal[
     "busy",

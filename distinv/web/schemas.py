@@ -19,7 +19,7 @@ from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.model import Change, LedgerEntry, Page
 from distinv.web.cluster import Identity
 from distinv.web.docstrings import description_of, field_description
-from distinv.web.requests import WatchQuery
+from distinv.web.requests import MOMENTS, WatchQuery
 
 _SIMPLE: dict[Any, dict[str, Any]] = {
     str: {"type": "string"},
@@ -37,6 +37,12 @@ _ENUMS: dict[tuple[type, str], tuple[str, Sequence[str]]] = {
     (Identity, "may"): ("Right", [*RIGHTS]),
 }
 """The schema name and the values of each `str` field whose values are declared elsewhere."""
+_UNITS = {
+    **dict.fromkeys(MOMENTS, "A seq, or an ISO 8601 time with a time zone."),
+    "ttl": "Time until the reservation expires, in seconds.",
+    "lines": "Quantities, as whole numbers of each item's smallest unit (see its `scale`).",
+}
+"""Descriptions of the request fields whose type does not tell their unit."""
 
 
 def reference(name: str) -> dict[str, Any]:
@@ -125,6 +131,8 @@ class Schemas:
         properties: dict[str, Any] = {tag: {"type": "string", "enum": [config.tag]} for tag in tags}
         for field in fields:
             schema = properties[field.name] = self._field(kind, field.name, field.type)
+            if field.name in _UNITS:
+                schema.setdefault("description", _UNITS[field.name])
             default = True if field.default is IMPLICIT_TRUE else field.default
             if not isinstance(default, str | int | float):
                 continue

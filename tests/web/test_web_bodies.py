@@ -54,5 +54,6 @@ async def test_concurrent_imports_are_limited(distinv_cluster, monkeypatch):
     monkeypatch.setattr(app, "IMPORTS_MAX", 0)
     async with distinv_cluster.client() as client:
         call = Caller(make_app(client))
-        assert (await call("POST", "/imports/receive", body=b"x")).status == 429
+        rejected = await call("POST", "/imports/receive", body=b"x")
+        assert (rejected.status, rejected.json["retryable"]) == (429, True)
         assert (await call("GET", "/items")).status == 200

@@ -59,11 +59,16 @@ async def test_every_exception_and_event_matches_its_schema(call):
 async def test_document_has_the_forms_that_generators_need():
     assert '"default":' not in json.dumps(SCHEMAS)
     assert SCHEMAS["Level"]["properties"]["reserved"]["description"].startswith("Units in held")
+    assert "in seconds" in SCHEMAS["Reserve"]["properties"]["ttl"]["description"]
     assert {"insufficient_stock", "cross_site"} < set(SCHEMAS["ErrorCode"]["enum"])
     upload = document()["paths"]["/imports/{kind}"]["post"]
     assert "receive" in upload["parameters"][0]["schema"]["enum"]
     (body,) = upload["requestBody"]["content"].values()
     assert body["schema"]["format"] == "binary"
+
+
+async def test_import_of_counts_names_the_missing_parameter(call):
+    assert "`count=ID`" in (await call("POST", "/imports/count", body=b"MUG\n")).json["detail"]
 
 
 async def test_subclass_of_an_error_keeps_its_details():
