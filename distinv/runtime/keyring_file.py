@@ -78,8 +78,8 @@ def open_keyring(data_dir: Path, given: bytes, log: Callable[[str], None]) -> Ke
         present = KeySeal(kept.keys[0]).key_print
         log(
             f"this server was started with the dropped cluster key {own.hex()}. It will use the "
-            f"current key {present.hex()} instead. Update the server's configuration. To go back "
-            f"to the dropped key, delete {kept.path} on every server"
+            f"current key {present.hex()} instead. Replace the server's key file, because an "
+            "empty or restored data directory needs the current key"
         )
     elif given not in kept.keys:
         # Do not save this key, because the next start may use the right key again.

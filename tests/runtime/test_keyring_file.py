@@ -58,6 +58,7 @@ def test_saved_keyring_is_used_whether_the_old_or_new_key_is_configured(
     assert [text for text in said if "with the dropped cluster key" in text] == (
         said if "drop" in steps else []
     )
+    assert any("Replace the server's key file" in text for text in said) == ("drop" in steps)
 
 
 def test_unfinished_key_rotation_is_logged_at_startup(tmp_path: Path) -> None:
