@@ -21,7 +21,7 @@ from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
-from distinv.inventory.database.schema import check_copy, read_state
+from distinv.inventory.database.schema import NewerSchema, check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
 from distinv.runtime.backlog import read_backlog
 from distinv.runtime.ownership import give
@@ -129,6 +129,8 @@ def _check_backup(database: sqlite3.Connection, store: Path) -> None:
         report("checking the file")
         check_copy(database, str(store))
         problem = first_problem(database)
+    except NewerSchema:
+        raise
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         problem = str(error)
     if problem is not None:

@@ -15,7 +15,7 @@ from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import check_copy, read_state
+from distinv.inventory.database.schema import NewerSchema, check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.ledger_blocks import LedgerReader
@@ -110,6 +110,8 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
         problems = () if blank else untrusted_problems(database, state, LIMITS)
         for problem in islice(problems, _PROBLEMS_MAX):
             found.append(problem)  # Append one at a time, because a later row may be unreadable.
+    except NewerSchema:
+        raise
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         found.append(str(error).rstrip("."))
     return Verified(store, 0 if state is None else state.seq, rows, tuple(dict.fromkeys(found)))

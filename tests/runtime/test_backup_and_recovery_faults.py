@@ -19,6 +19,7 @@ from distinv.inventory.database import check, snapshot
 from distinv.runtime import backup as module
 from distinv.runtime.backup import back_up, restore
 from distinv.runtime.recovery import inspect, recover
+from distinv.runtime.verification import verify
 from distinv.storage.api import Recovered
 from distinv.storage.files import Files
 from distinv.storage.journal import Journal
@@ -310,6 +311,15 @@ def test_damaged_store_error_names_the_original_path(node: Path, tmp_path: Path)
     with pytest.raises(StorageError, match=f"{node}/store.sqlite3 is damaged"):
         recover(node)
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
+
+
+def test_store_of_a_later_release_is_not_reported_as_damaged(node: Path, tmp_path: Path) -> None:
+    """The advice for a damaged store is to empty the directory."""
+    with closing(sqlite3.connect(node / "store.sqlite3")) as database:
+        database.execute("PRAGMA user_version = 99")
+    for command in (lambda: verify(node), lambda: back_up(node, tmp_path / "backup")):
+        with pytest.raises(StorageError, match=r"later release.*upgrade distinv on this machine$"):
+            command()
 
 
 def empty(node: Path) -> None:

@@ -322,6 +322,10 @@ def _definitions(database: sqlite3.Connection) -> list[tuple[str, str, str]]:
     return database.execute("SELECT type, name, sql FROM sqlite_master ORDER BY name").fetchall()
 
 
+class NewerSchema(StorageError):
+    """The file was written by a later release, so this release cannot tell whether it is sound."""
+
+
 def _checked_version(database: sqlite3.Connection, path: str) -> int:
     """Validate and return the file's schema version, or return 0 if the file is empty."""
     (application,) = database.execute("PRAGMA application_id").fetchone()
@@ -334,7 +338,7 @@ def _checked_version(database: sqlite3.Connection, path: str) -> int:
             f"{path} is a SQLite file, but not an inventory store; choose another file"
         )
     if version > SCHEMA_VERSION:
-        raise StorageError(
+        raise NewerSchema(
             f"{path} was written by a later release of distinv (schema {version}; this release "
             f"reads up to {SCHEMA_VERSION}); upgrade distinv on this machine"
         )
