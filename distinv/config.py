@@ -254,8 +254,8 @@ class SharedLimits:
     locations_max: int = 10_000
     """Maximum number of locations. All locations are kept in memory."""
     reservations_max: int = 100_000
-    """Maximum total number of lines in held and committed reservations. They are all kept in memory
-    (about 50 MB).
+    """Maximum total number of lines in held, committed and waiting reservations. They are all kept
+    in memory (about 50 MB).
     """
     reservations_expired: int = 1_000
     """Maximum number of reservation lines that expire per log entry (about 40 ms of work). The rest
