@@ -49,13 +49,15 @@ FEW_ROWS = 20
 _NOT_SOLD = ("skip", "cancelled", "returned", "refunded", "return", "refund")
 _TEXTS = ("reason", "note")
 _CERTAIN = ("sold", "cancelled", "returned", "refunded")
-_DATE = re.compile(r"\d{1,4}[-./]\d\d?[-./]\d")
+_DATE_OR_ID = re.compile(r"\d{1,4}[-./]\d\d?[-./]\d|\S*\d{5}")
 _NO_WORD = re.compile(r"[\d@]")
 _CODE = re.compile(r"[^\W\d_]{1,12}[-_ ]?\d{0,3}")
 _NEGATION = re.compile(r"(no[nt]?|do ?n['’o]?t|nicht|keine?|ohne|sans|sin|niet)\b")
 _PAYMENT = re.compile(r"pay|zahl|paie|pag[oa]|betaal")
 _ADDRESS = re.compile(r"city|zip|postal|postcode")
 _BARE_CODE = re.compile(r"(reason|grund|motif)?(code|kod|codigo|codice|key|schlussel)")
+_OUTSTANDING = re.compile(r"backorder|onorder|transit")
+_ARRIVED = re.compile(r"receiv|deliver|ship|liefer|livr")
 _LATER = re.compile(r"after|nachher")
 _FOREIGN_CODE = re.compile(r"parent|supplier|vendor|manufact|old|alt|related|component|fnsku")
 
@@ -155,6 +157,13 @@ class Evidence:
                 topic = ""
             if is_unused and self._wanted.subject == "stock" and _LATER.search(heading_of(heading)):
                 topic = "count" if topic == "other" and mentions_stock(heading) else topic
+            if (
+                self._kind == "receive"
+                and topic == "other"
+                and _OUTSTANDING.search(heading_of(heading))
+                and not _ARRIVED.search(heading_of(_label(layout, "quantity")))
+            ):
+                topic = ""  # The quantity may include units that have not come yet.
             if is_unused and self._may_be_place(heading, layout):
                 self._places.append(label)
                 topic = topic if topic == "place" else ""
@@ -463,7 +472,7 @@ class Evidence:
             is_evident &= not columns.system
         elif topic == "reversal":
             is_evident = not contents.numbers.rows and {*map(flag_of, words)} != {False}
-        elif all(map(_DATE.match, words)):  # This includes a column with too many values.
+        elif all(map(_DATE_OR_ID.match, words)):  # This includes a column with too many values.
             return None
         elif _are_flags(words):
             # "Paid" is harmless if it is always yes, and any other flag if it is always no.

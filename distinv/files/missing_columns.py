@@ -17,8 +17,10 @@ from distinv.files.topics import names_variant, topic_of
 from distinv.model import Answer, Question
 
 _HINTS = {
-    "sku": re.compile("sku|code|artikel|article|item|part"),
-    "reference": re.compile("order(?!date)|invoice|receipt|bestell|auftrag|commande|pedido|ordine"),
+    "sku": re.compile("sku|(?<!zip)(?<!post)code|artikel|article|item|^part|^material|listing"),
+    "reference": re.compile(
+        "order(?!date)|invoice|receipt|transaction|ticket|bestell|auftrag|commande|pedido|ordine"
+    ),
 }
 """Parts of the headings that are offered first for a column."""
 _ORDER_DETAILS = {
@@ -66,6 +68,7 @@ def choices(
                 for each in cells
             )
             unlikely = topic not in ("", "other", "kind") or names_variant(heading)
+            unlikely |= any(" " in each.strip() for each in cells)  # A name rather than a code
         if fits:
             ranked.append((not likely, topic == "money", at in spare, unlikely, at))
     empty = {label_of(headings, at): "" for at in columns.cells.get(name, ())}
@@ -115,6 +118,11 @@ def missing_questions(
             answers.insert(0, answer("overwrite the stock with these quantities", kind="set"))
         if name == wanted.amount and "location" not in columns.cells and system is None:
             answers = _with_locations(answers, headings, columns, wanted, rows, locations)
+        if name == wanted.amount and set(columns.cells) == {"sku"} and line:
+            codes = _cells(rows, columns.cells["sku"][0])
+            if len(set(codes)) < len(codes):  # Without other columns, the lines are read as scans.
+                others = {label_of(headings, at): "" for at in columns.unused}
+                answers.append(answer("count each line as one unit", columns=others))
         if name == "reference" and "quantity" in columns.cells:
             text += "; every order needs a number"
             topics = {topic_of(headings[at]) for at in columns.unused}

@@ -40,9 +40,9 @@ _STEMS: tuple[tuple[Topic, str], ...] = (
     (
         "money",
         """price cost tax taxes taxable vat fee fees discount margin profit revenue rrp msrp uvp
-        valuation currency duties preis kosten steuer mwst ust rabatt betrag wahrung ek vk prix
-        tarif cout_ tva remise montant devise precio coste importe descuento iva moneda prezzo
-        sconto importo prijs btw korting bedrag preco cena pris eur usd gbp chf pu ht ttc
+        valuation currency duties postage preis kosten steuer mwst ust rabatt betrag wahrung ek vk
+        prix tarif cout_ tva remise montant devise precio coste importe descuento iva moneda
+        prezzo sconto importo prijs btw korting bedrag preco cena pris eur usd gbp chf pu ht ttc
         refundamount refundedamount amountrefund""",
     ),
     (
@@ -154,7 +154,7 @@ def names_variant(heading: str) -> bool:
 def topic_of(heading: str) -> Topic:
     """Return the topic of a heading."""
     whole = heading_of(heading)
-    if whole in _OTHER or heading.strip() == "#" or matches("reorder_point", heading):
+    if whole in _OTHER or heading.strip() in ("#", "N°") or matches("reorder_point", heading):
         return "other"
     if any(sign in heading for sign in "€$£"):
         return "money"

@@ -104,6 +104,13 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["subtract"],
         {"CUP": 53, "JUG": 53},
     ),
+    "units that have not come yet": (
+        "receive",
+        "sku,qty,Back-ordered / CUP,5,0 / JUG,3,2",
+        "Back-ordered",
+        ["subtract"],
+        {"CUP": 55, "JUG": 51},
+    ),
     "part of the quantity": (
         "receive",
         "sku,qty,Palautettu / CUP,9,1",
@@ -328,6 +335,16 @@ def test_import_asks_about_a_column_that_could_change_the_result(
 
 
 READ: dict[str, tuple[str, str, dict[str, int]]] = {
+    "backorders beside the shipped units": (
+        "receive",
+        "sku,Qty shipped,Backorder / CUP,5,0 / JUG,3,2",
+        {"CUP": 55, "JUG": 53},
+    ),
+    "ids and postage of orders": (
+        "orders",
+        "order,sku,qty,Transaction,Postage / 1,CUP,5,tx-88123,£4.10 / 2,JUG,3,tx-88124,£0.00",
+        {"CUP": 45, "JUG": 47},
+    ),
     "attributes of items": (
         "set",
         "sku,Stock,Price,Ryhmä,Active,Min,Available,Pack size / CUP,0,1,Keittiö,no,1,0,6"
@@ -497,6 +514,18 @@ def test_dates_and_amounts_are_not_offered_as_skus(store: InventoryStore, tmp_pa
     text = "Day,Price,Teil,qty / 2026-03-01,2.50,CUP,1"
     (question,) = asked(store, written(tmp_path, text), "receive")
     assert [each.label for each in question.answers] == ["use 'Teil'"]
+
+
+def test_codes_are_offered_as_skus_before_names(store: InventoryStore, tmp_path: Path) -> None:
+    text = "Department,Zipcode,Item title,Listing,qty / toys,N1,Red cup,CUP,5"
+    (question,) = asked(store, written(tmp_path, text), "receive")
+    assert question.answers[0].label == "use 'Listing'"
+
+
+def test_list_of_serial_numbers_can_be_counted(store: InventoryStore, tmp_path: Path) -> None:
+    path = written(tmp_path, "Code,Serial / CUP,S1 / JUG,S2 / CUP,S3")
+    settle(store, path, "receive", "one unit")
+    assert changes(store) == {"CUP": 52, "JUG": 51}
 
 
 def test_negative_quantity_is_not_subtracted(store: InventoryStore, tmp_path: Path) -> None:
