@@ -225,7 +225,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         changed_orders: Literal["update", "add", "skip"] | None = None,
         archived_orders: Literal["new", "skip"] | None = None,
         unmatched_returns: Literal["receive", "skip"] | None = None,
+        repeated_lines: Literal["once", "add"] | None = None,
         reference_prefix: str | None = None,
+        after_undo: Literal["rest", "all"] | None = None,
     ) -> ImportReport:
         """Import a CSV, JSON or spreadsheet file, applying each row exactly once.
 
@@ -264,8 +266,11 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             archived_orders: Treatment of an order that may have been booked in the archived part
                 of the history.
             unmatched_returns: Treatment of a return whose sale is not found.
+            repeated_lines: Treatment of an item that an order lists under several statuses.
             reference_prefix: Text to put before each order reference, for order numbers that
                 restart or that several shops use.
+            after_undo: Whether a file that was only partly undone is booked in full, or only as
+                far as the undo took it back.
 
         Returns:
             A report. Check its `errors`, because rejected lines do not raise an exception. Its
@@ -296,7 +301,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
                 changed_orders=changed_orders,
                 archived_orders=archived_orders,
                 unmatched_returns=unmatched_returns,
+                repeated_lines=repeated_lines,
                 reference_prefix=reference_prefix,
+                after_undo=after_undo,
             ),
             import_id=import_id,
             on_error=on_error,

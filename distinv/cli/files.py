@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _SHOWN = 20
 _OWN_OPTIONS = (
     *("kind", "create", "changed_orders", "archived_orders", "unmatched_returns"),
-    "reference_prefix",
+    *("repeated_lines", "reference_prefix", "after_undo"),
 )
 """Arguments of `import_file` that `distinv import` has, but `distinv count import` lacks."""
 
@@ -55,6 +55,11 @@ def add_to(commands: Commands) -> None:
         action=argparse.BooleanOptionalAction,
         help="create unknown items and locations; only for --kind items or --kind set (default: "
         "create them unless the name looks like a typo)",
+    )
+    reading.add_argument(
+        "--after-undo",
+        choices=("rest", "all"),
+        help="how much to book of a file that was only partly undone (default: ask)",
     )
     _add_orders(reading)
     writing = commands.add_parser(
@@ -104,6 +109,11 @@ def _add_orders(parser: argparse.ArgumentParser) -> None:
         "--unmatched-returns",
         choices=("receive", "skip"),
         help="what to do with a return whose sale is not found (default: ask)",
+    )
+    group.add_argument(
+        "--repeated-lines",
+        choices=("once", "add"),
+        help="how to count an item that an order lists under several statuses (default: ask)",
     )
     group.add_argument(
         "--reference-prefix",

@@ -25,12 +25,13 @@ from distinv.errors import (
 )
 from distinv.files.barcodes import CodeLookup
 from distinv.files.detection import check_options, open_table
-from distinv.files.import_history import undo_reference, undone_key
 from distinv.files.import_rows import kind_of
 from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, Batch, Import
 from distinv.files.names import Names
 from distinv.files.order_booking import OrderBooking
 from distinv.files.order_import import OrderImport
+from distinv.files.preview import Key
+from distinv.files.reimport import id_after_undos, still_booked, was_used
 from distinv.files.table import ReadingOptions
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.compatibility import effects_of
@@ -45,6 +46,13 @@ SINGLE_LOOKUPS_MAX = 200
 """Maximum number of items to look up individually. Above this, the whole catalog is read."""
 IMPORT_ID_CHARS = 100
 """Maximum length of an import id. The id and a batch number together form an idempotency key."""
+_CHOICES = {
+    "changed_orders": ("update", "add", "skip"),
+    "archived_orders": ("new", "skip"),
+    "unmatched_returns": ("receive", "skip"),
+    "repeated_lines": ("once", "add"),
+    "after_undo": ("rest", "all"),
+}
 
 ShowProgress = Callable[[int, int], object]
 
@@ -77,6 +85,9 @@ async def import_file(
     stocktake = None if count is None else await backend.query(query_builders.get_count(count))
     file_kind = kind_of(kind, stocktake)
     check_options(options)
+    for name, choices in _CHOICES.items():
+        if (value := getattr(options, name)) not in (None, *choices):
+            raise InvalidRequest(f"{name} must be {' or '.join(choices)}, not {value!r:.60}")
     if backend.claims is not None and not backend.claims.may(file_kind.right):
         raise PermissionDenied(backend.claims.lacks(file_kind.right))
     if import_id is not None and not is_text(import_id, IMPORT_ID_CHARS, 1):
@@ -90,8 +101,11 @@ async def import_file(
     table = await backend.run_blocking(
         partial(open_table, path, file_kind.wanted, purpose, options, [at.name for at in locations])
     )
+    booked: dict[Key, int] = {}
     if (kind != "set" or import_id is not None) and not backend.is_partitioned:
-        import_id = await _id_after_undos(backend, import_id or table.digest, kind)
+        import_id, undone = await id_after_undos(backend, import_id or table.digest, kind)
+        if kind in ("receive", "adjust"):
+            booked = await still_booked(backend, undone, options.after_undo)
     new_job = partial(
         OrderImport if kind == "orders" else Import,
         table,
@@ -111,6 +125,7 @@ async def import_file(
             unmatched = names.barcodes
             names = await _read(backend, job, locations, lambda done, of: None)
             names.barcodes = unmatched
+        job.still_booked = booked
         strict = dry_run or on_error == "stop"
         await _validate(backend, job, names, stocktake, strict=strict, dry_run=dry_run)
         send = partial(_send, backend, job)
@@ -126,27 +141,6 @@ async def import_file(
         if refused_to is not None:
             await backend.run_blocking(partial(job.write_rejected, Path(refused_to)))
         return await backend.run_blocking(partial(job.report, changes, dry_run=dry_run))
-
-
-async def _id_after_undos(backend: Backend, import_id: str, kind: str) -> str:
-    """Return the first of `ID`, `ID~2`, `ID~3` and so on that has not been undone.
-
-    The keys of an undone import still exist, so its batches would be replayed and not applied.
-    """
-    candidate, number = import_id, 2
-    while await _was_undone(backend, candidate, f"{import_id}~{number}", kind):
-        candidate, number = f"{import_id}~{number}", number + 1
-    return candidate
-
-
-async def _was_undone(backend: Backend, import_id: str, successor: str, kind: str) -> bool:
-    if kind == "items":
-        return await _was_used(backend, undone_key(import_id))
-    page = await backend.query(query_builders.ledger(reference=undo_reference(import_id), limit=1))
-    if page or not page.archived_to:
-        return bool(page)
-    # The undo may have been archived while the import that followed it can still be rerun.
-    return await _was_used(backend, f"{successor}:0") or await _was_used(backend, f"{successor}:1")
 
 
 def _check_target(target: Path, source: Path) -> None:
@@ -206,7 +200,7 @@ async def _validate(
     If `strict` is true, also reject lines that need more stock than is available.
     """
     for number in () if dry_run or not (job.has_keys and job.is_batched) else (0, 1):
-        job.is_rerun = job.is_rerun or await _was_used(backend, job.key_of(number))
+        job.is_rerun = job.is_rerun or await was_used(backend, job.key_of(number))
     counted = {at.sku for at in stocktake.lines if not at.superseded} if stocktake else ()
     await backend.run_blocking(partial(job.validate, counted, checks_stock=strict))
     if job.details.barcodes:
@@ -217,14 +211,6 @@ async def _validate(
         for keys in _parts(await backend.run_blocking(partial(job.unknown_levels, part))):
             job.preview.load(await backend.query(query_builders.level_rows(keys)))
         await backend.run_blocking(partial(job.simulate, part))
-
-
-async def _was_used(backend: Backend, key: str) -> bool:
-    try:
-        return await backend.resolve(key, None) is not None
-    except OutcomeUnknown:
-        # The command was applied in only some partitions, or its result has expired.
-        return True
 
 
 async def _scan_items(backend: Backend, *callbacks: Callable[[Sequence[ItemRow]], None]) -> None:

@@ -9,11 +9,16 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import partial
 from hashlib import sha256
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from distinv._util.progress import report
+from distinv.api import query_builders
+from distinv.api.backend import Backend
+from distinv.errors import Unavailable
 from distinv.files.preview import Key
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import (
@@ -179,6 +184,13 @@ class Run:
         """Net change of each level by the undo's commands."""
         self.reverted: set[str] = set()
 
+    def owed(self) -> Counter[Key]:
+        """Return the changes that would complete the undo."""
+        changes: Counter[Key] = Counter()
+        for movement in self.movements.values():
+            changes.update(movement.owed())
+        return changes
+
     def reset_of(self, movement: Movement, key: Key) -> str | None:
         """Name a later command that has replaced the level's quantity, and with it the mistake."""
         names = [
@@ -195,8 +207,12 @@ class ImportHistory:
     of the import.
     """
 
-    def __init__(self, import_id: str) -> None:
+    def __init__(self, import_id: str, after: int = 0) -> None:
+        """The import's commands up to the seq `after` are left out."""
         self.import_id = import_id
+        self._after = after
+        self._position = 0, 0
+        self.archived_to = 0
         self.run = Run()
         """The latest run. An id can be applied again once its keys have expired."""
         self.earlier_runs = 0
@@ -217,7 +233,24 @@ class ImportHistory:
         """
         return f"{undone_key(self.import_id)}/{self.last_undo}"
 
-    def read(self, rows: Iterable[HistoryRow]) -> None:
+    async def catch_up(self, backend: Backend) -> None:
+        """Read the history up to its current end."""
+        # Ask for the end first, because a server delays a query that has no new rows.
+        end = (await backend.query(query_builders.history(None, 1))).end
+        is_first = self._position == (0, 0)
+        while self._position < end:
+            if is_first:
+                report("searching the history", self._position[0], end[0])
+            page = await backend.query(query_builders.history(self._position, LIMITS.page_rows))
+            if page.archived_to and self._position == (0, 0):
+                self._position, self.archived_to = (page.archived_to, 0), page.archived_to
+                continue
+            if page.archived_to or page.end <= self._position:
+                raise Unavailable("the history changed while it was being read; try again")
+            await backend.run_blocking(partial(self._read, page.rows))
+            self._position = page.end
+
+    def _read(self, rows: Iterable[HistoryRow]) -> None:
         for row in rows:
             if not row.number:
                 self._read_command(row)
@@ -225,7 +258,7 @@ class ImportHistory:
     def _read_command(self, row: HistoryRow) -> None:
         work, key = _work_of(row)
         batch = _batch_of(work, key)
-        if batch is not None and batch.import_id == self.import_id:
+        if batch is not None and batch.import_id == self.import_id and row.seq > self._after:
             self._read_batch(row, batch, work)
         else:
             if batch is not None and batch.is_marked:
@@ -254,7 +287,7 @@ class ImportHistory:
             self.earlier_runs += 1
         run.batches.add(batch.number)
         run.time_us = row.time_us
-        run.is_certain |= batch.is_marked or batch.number in ("0", "1")
+        run.is_certain |= batch.is_marked or bool(self._after) or batch.number in ("0", "1")
         for each in effects:
             subject = each.subject
             if isinstance(subject, Reversed | PartlyReversed) and subject.seq in run.movements:

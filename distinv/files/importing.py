@@ -37,6 +37,7 @@ from distinv.files.import_rows import FileKind, ImportRow, NothingToDo, Op
 from distinv.files.item_details import ItemDetails
 from distinv.files.names import Names, Problem
 from distinv.files.preview import Key, Preview, key_of
+from distinv.files.reimport import without_booked
 from distinv.files.rejected_lines import write_rejected
 from distinv.files.spool import Spool
 from distinv.files.table import Table
@@ -129,6 +130,8 @@ class Import:
         """Whether an earlier run used the same import id for different rows. If so, the import
         stops.
         """
+        self.still_booked: Mapping[Key, int] = {}
+        """Changes that the undo of an earlier import has left, and that are not repeated."""
         self._seq = 0
 
     def _first_pass(self) -> FirstPass:
@@ -240,7 +243,10 @@ class Import:
 
     def batches(self) -> Iterator[Batch]:
         """Yield the batches in file order."""
-        for number, part in enumerate(_chunks(self._rows(), self.kind, self.details), 1):
+        rows = self._rows()
+        if self.still_booked:
+            rows = without_booked(rows, self.still_booked, self.tally)
+        for number, part in enumerate(_chunks(rows, self.kind, self.details), 1):
             active = [row for row in part if row.line not in self.tally.ignored]
             if kept := [row for row in active if row.line not in self.tally.rejected]:
                 yield Batch(number, kept)

@@ -31,7 +31,6 @@ from distinv.errors import (
     TooManyKeys,
     Unavailable,
 )
-from distinv.files.import_export import PAGE_ROWS
 from distinv.files.import_history import (
     ImportHistory,
     Movement,
@@ -62,8 +61,10 @@ _BATCH_ITEMS = 50
 Plan = Callable[[], Awaitable[Sequence[Operation]]]
 
 
-async def undo_import(backend: Backend, import_id: str, *, dry_run: bool) -> UndoReport:
-    """See `AsyncInventory.undo_import`."""
+async def undo_import(
+    backend: Backend, import_id: str, *, dry_run: bool, after: int = 0
+) -> UndoReport:
+    """See `AsyncInventory.undo_import`. The import's commands up to the seq `after` stay booked."""
     if backend.is_partitioned:
         raise InvalidRequest(
             "an import into a partitioned inventory cannot be undone; import the opposite "
@@ -71,17 +72,15 @@ async def undo_import(backend: Backend, import_id: str, *, dry_run: bool) -> Und
         )
     if not is_text(import_id, LIMITS.key_chars, 1):
         raise InvalidRequest(f"import_id must be the id of an import, not {import_id!r:.60}")
-    return await _Undo(backend, import_id, dry_run).run()
+    return await _Undo(backend, ImportHistory(import_id, after), dry_run).run()
 
 
 class _Undo:
-    def __init__(self, backend: Backend, import_id: str, dry_run: bool) -> None:
+    def __init__(self, backend: Backend, history: ImportHistory, dry_run: bool) -> None:
         self._backend = backend
         self._dry_run = dry_run
-        self._history = ImportHistory(import_id)
-        self._position = 0, 0
-        self._has_archive = False
-        self._about = Metadata("correction", undo_reference(import_id))
+        self._history = history
+        self._about = Metadata("correction", undo_reference(history.import_id))
         """The reason keeps the reversal of an imported order from counting as a return."""
         self._caution = 1
         """The undo takes at most the available units divided by this number."""
@@ -96,10 +95,15 @@ class _Undo:
         self._notes: list[str] = []
 
     async def run(self) -> UndoReport:
-        await self._catch_up()
+        await self._history.catch_up(self._backend)
         self._check_found()
         run = self._history.run
         taken_back, reverted = run.taken_back.copy(), set(run.reverted)
+        if archived_to := self._history.archived_to:
+            self._notes.append(
+                f"the history up to seq {archived_to} has been archived; any part of the import "
+                "from that time stays"
+            )
         if run.is_undone:
             self._notes.append("this import was undone before, entirely or in part")
         groups = list(_groups(run.movements.values()))
@@ -122,13 +126,12 @@ class _Undo:
             changes.subtract(taken_back)
             self._reverted = run.reverted - reverted
         return self._report(
-            changes, [sku for sku in skus if run.items[sku][0] is None and not self._has_archive]
+            changes,
+            [sku for sku in skus if run.items[sku][0] is None and not self._history.archived_to],
         )
 
     def _note_remaining_levels(self) -> None:
-        left: Counter[Key] = Counter()
-        for movement in self._history.run.movements.values():
-            left.update(movement.owed())
+        left = self._history.run.owed()
         left.subtract(self._planned)
         for key, obstacle in self._obstacles.items():
             if left[key]:
@@ -164,28 +167,7 @@ class _Undo:
             tuple(self._notes),
         )
 
-    # --- reading and sending --------------------------------------------------------------------
-
-    async def _catch_up(self) -> None:
-        """Read the history up to its current end."""
-        # Ask for the end first, because a server delays a query that has no new rows.
-        end = (await self._backend.query(query_builders.history(None, 1))).end
-        is_first = self._position == (0, 0)
-        while self._position < end:
-            if is_first:
-                report("searching the history", self._position[0], end[0])
-            page = await self._backend.query(query_builders.history(self._position, PAGE_ROWS))
-            if page.archived_to and self._position == (0, 0):
-                self._position, self._has_archive = (page.archived_to, 0), True
-                self._notes.append(
-                    f"the history up to seq {page.archived_to} has been archived; any part of the "
-                    "import from that time stays"
-                )
-                continue
-            if page.archived_to or page.end <= self._position:
-                raise Unavailable("the history changed while it was being read; try again")
-            await self._backend.run_blocking(partial(self._history.read, page.rows))
-            self._position = page.end
+    # --- sending --------------------------------------------------------------------------------
 
     async def _apply(self, plan: Plan, key: str | None = None) -> None:
         """Send the commands that `plan` returns, until it has nothing more to do."""
@@ -193,7 +175,7 @@ class _Undo:
         while (operations := await plan()) and not self._dry_run:
             last_undo = history.last_undo
             failure = await self._send(operations, key or history.next_key)
-            await self._catch_up()
+            await self._history.catch_up(self._backend)
             if history.run is not run:
                 raise InvalidRequest("the id has just been imported again; repeat the undo")
             failures = failures + 1 if failure and history.last_undo == last_undo else 0
@@ -303,7 +285,7 @@ class _Undo:
         (old, imported), now = run.items[sku], self._history.items.get(sku)
         point = self._history.points.get(sku, -1)
         old_point, imported_point = run.points.get(sku, (point, point))
-        if self._has_archive and (old is None or old_point is None):
+        if self._history.archived_to and (old is None or old_point is None):
             what = "values of the item have" if old is None else "reorder point has"
             self._remaining[sku, ""] = Remainder(sku, "", 0, f"any earlier {what} been archived")
             old_point = point
@@ -324,7 +306,7 @@ class _Undo:
         fields = old.name, old.unit, old.scale, old.attributes, old.discontinued
         item = PutItem(sku, *fields, now.version, self._about)
         put: Operation = with_barcodes(item, old.barcodes) if barcodes else item
-        if sku not in run.points or (self._has_archive and run.points[sku][0] is None):
+        if sku not in run.points or (self._history.archived_to and run.points[sku][0] is None):
             return [put]
         if old_point < 0:  # The unit cannot change while the item has a reorder point.
             return [SetThresholds(sku, None, self._about), put]

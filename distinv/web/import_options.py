@@ -33,7 +33,9 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     changed_orders: Literal["update", "add", "skip"] | None = None
     archived_orders: Literal["new", "skip"] | None = None
     unmatched_returns: Literal["receive", "skip"] | None = None
+    repeated_lines: Literal["once", "add"] | None = None
     reference_prefix: str | None = None
+    after_undo: Literal["rest", "all"] | None = None
     count: int | None = None
     """Id of the stocktake that receives the counts."""
 

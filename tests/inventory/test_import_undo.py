@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
+import anyio
 import pytest
 from inventory_kit import DAY_US, Clock, intercept
 
@@ -20,6 +22,7 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
+from distinv.errors import AnswerNeeded
 from distinv.files import importing, undo
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
@@ -140,8 +143,34 @@ def test_undo_that_takes_nothing_back_still_lets_the_file_apply_again(
     wrong = load("receive", DELIVERY)
     shop.ship(dict.fromkeys("ABC", 15))
     assert shop.undo_import(wrong).changes == ()
-    assert load("receive", DELIVERY) == f"{wrong}~2"
+    assert load("receive", DELIVERY, after_undo="all") == f"{wrong}~2"
     assert stock(shop) == [5, 5, 5]
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust"])
+def test_file_that_was_partly_undone_is_asked_about(
+    shop: InventoryStore, load: Load, kind: str
+) -> None:
+    rows = "sku,quantity A,2 B,5 A,3 C,5"
+    wrong = load(kind, rows)
+    shop.ship({"A": 13, "B": 15})
+    for _ in range(2):
+        shop.undo_import(wrong)
+        with pytest.raises(AnswerNeeded, match=r"\+3 of 'A' at 'main' is still booked") as asked:
+            load(kind, rows, dry_run=True)
+        for _ in range(2):
+            wrong = load(kind, rows, **asked.value.questions[0].answers[0].options)
+            assert stock(shop) == [2, 0, 15]
+
+
+def test_undo_can_leave_the_first_part_of_an_import_booked(
+    shop: InventoryStore, load: Load
+) -> None:
+    wrong = load("receive", DELIVERY)
+    anyio.run(partial(undo.undo_import, backend_of(shop), wrong, dry_run=False, after=shop.seq - 1))
+    assert stock(shop) == [15, 15, 10]
+    load("receive", DELIVERY, after_undo="rest")
+    assert stock(shop) == [15, 15, 15]
 
 
 def test_undo_outruns_a_till_that_keeps_selling(shop: InventoryStore, load: Load) -> None:

@@ -15,7 +15,7 @@ from asgi_caller import Caller
 from distinv import LiveStock, new_key
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import OutcomeUnknown
-from distinv.files import import_export
+from distinv.files import import_export, importing
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import bodies, make_app
 from distinv.web.page import downloads, upload_store
@@ -151,6 +151,24 @@ async def test_a_repeated_delivery_is_booked_again_only_on_request(browser, clie
         assert ("This file was booked before" in text) == (button != "Book the file")
         assert result in await browser.press(button)
         assert await client.available("MUG") == stock
+
+
+async def test_undo_of_a_completed_booking_keeps_the_earlier_part(app, client, monkeypatch):
+    monkeypatch.setattr(importing, "BATCH_ROWS", 1)
+    browser, content = Browser(app), "sku,quantity\nMUG,3\nMUG,20\n"
+    await browser.upload(content, "receive")
+    with monkeypatch.context() as patch:
+        batches = importing.Import.batches
+        patch.setattr(importing.Import, "batches", lambda job: list(batches(job))[:1])
+        await browser.press("Book the file")
+    await browser.upload(content, "receive")
+    assert "Booked: 1 line." in await browser.press("Complete the earlier booking")
+    await browser.press("Undo")
+    assert await client.available("MUG") == 8
+    assert "+3 of 'MUG' at 'main' is still booked" in await browser.upload(content, "receive")
+    await browser.press("Update the preview", **browser.choice("Book only"))
+    await browser.press("Book the file")
+    assert await client.available("MUG") == 28
 
 
 async def test_undo_of_a_repeated_order_file_keeps_the_first_upload(browser, client):

@@ -15,6 +15,7 @@ import anyio.to_thread
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound
+from distinv.files.undo import undo_import
 from distinv.model import ImportReport
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile
@@ -57,6 +58,9 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
     upload.is_resumed = upload.state == "begun"
     if as_new and not upload.is_resumed:
         upload.import_id, upload.was_booked_before = upload.id, False
+    backend = backend_of(visit.client)
+    if upload.import_id is None and not upload.is_resumed and not backend.is_partitioned:
+        upload.booked_after = (await backend.query(query_builders.history(None, 1))).end[0]
     upload.state = "begun"
     try:
         report = await _import(visit, upload, dry_run=False)
@@ -72,10 +76,15 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
 
 
 async def undo(visit: Visit, upload: UploadedFile) -> None:
-    """Take back a booked file. Raises DistinvError."""
+    """Take back what this upload has booked. Raises DistinvError."""
     assert upload.report is not None
     with suppress(NotFound):  # An import that changed nothing is not in the history.
-        upload.undo = await visit.client.undo_import(upload.report.import_id)
+        upload.undo = await undo_import(
+            backend_of(visit.client),
+            upload.report.import_id,
+            dry_run=False,
+            after=upload.booked_after,
+        )
         await visit.catch_up(upload.undo.seq)
     upload.state, upload.rejected = "undone", None
 

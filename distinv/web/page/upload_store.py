@@ -52,6 +52,8 @@ class UploadedFile:
         """Whether the preview found an earlier import of the same file."""
         self.import_id: str | None = None
         """The id to book the file under, or None for the id derived from its content."""
+        self.booked_after = 0
+        """The last seq before the booking. Up to it, commands with the same id are not its own."""
         self.is_resumed = False
         self.undo: UndoReport | None = None
         self.lock = anyio.Lock()
