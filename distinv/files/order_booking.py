@@ -40,11 +40,13 @@ from distinv.files.spool import Spool
 from distinv.files.table import Table
 from distinv.inventory.protocol.commands import Reverse, ReverseLines
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.protocol.rules import LIMITS, is_text
 
 T = TypeVar("T")
 
 _REJECTIONS = (Rejected, NotFound, InvalidRequest, PermissionDenied, VersionMismatch)
+_CANCELLATIONS_MAX = 100
+"""Maximum number of cancelled orders that one command records."""
 
 
 class OrderBooking:
@@ -62,6 +64,8 @@ class OrderBooking:
         """The other orders that need a command. They go first, since they can add to the stock."""
         self._early: set[str] = set()
         """The orders that a return names. They are among the others, even if they are spooled."""
+        self._cancelled: list[Order] = []
+        """The cancelled orders that the ledger lacks. An older export would sell them."""
 
     def close(self) -> None:
         self._sales.close()
@@ -89,11 +93,14 @@ class OrderBooking:
             await backend.run_blocking(partial(_simulate, job, part))
 
     def _sort_orders(self) -> None:
-        job, planner = self._job, self._planner
+        job, planner, ledger = self._job, self._planner, self._ledger
         totals: dict[str, Counter[str]] = {}
         for order in job.orders():
             for line in planner.fill_in(order) if order.emptied else ():
                 job.tally.ignored.pop(line, None)
+            name = order.reference
+            if order.is_cancelled and not (ledger.booked(name).sales or ledger.is_cancelled(name)):
+                self._cancelled.append(order)
             if not order.rows:
                 continue
             if order.rows.keys() != {"sold"}:
@@ -109,7 +116,7 @@ class OrderBooking:
                 plan = planner.plan(order, {})
             if plan.back or (plan.question and self._backend.is_partitioned):
                 self._others.append(order)
-            elif not plan.sale and plan.question is None:
+            elif plan.is_settled:
                 job.settle(order, plan)
             elif self._ledger.has(order.reference) or order.rows.keys() != {"sold"}:
                 self._others.append(order)
@@ -135,8 +142,7 @@ class OrderBooking:
             for order, row in (
                 rows if sum([at.quantity for _, at in rows]) <= totals[sale][sku] else ()
             ):
-                order.rows["return"].remove(row)
-                order.rows = {role: each for role, each in order.rows.items() if each}
+                order.drop({row})
                 if row.line not in order.lines:
                     self._job.tally.ignore(row.line, "of returns that their order also reports")
         self._others = [order for order in self._others if order.rows]
@@ -170,7 +176,7 @@ class OrderBooking:
         orders, self._others = self._others, []
         for order in orders:
             plan = self._planner.plan(order, states)
-            if not plan.sale and not plan.back and plan.question is None:
+            if plan.is_settled:
                 self._job.settle(order, plan)
             elif self._job.accepts(order, plan):
                 self._others.append(order)
@@ -203,17 +209,40 @@ class OrderBooking:
         while in_flight:
             await self._complete(*in_flight.popleft())
             show(job.tally.settled, job.first_pass.lines)
+        if self._cancelled and (skip or not job.tally.rejected):
+            await self._record_cancellations()
+
+    async def _record_cancellations(self) -> None:
+        backend, job = self._backend, self._job
+        rejected = job.tally.rejected.keys()
+        orders = [
+            order
+            for order in self._cancelled
+            if rejected.isdisjoint(order.lines)
+            and is_text(order.reference, LIMITS.reference_chars, 1)
+        ]
+        items, _ = await backend.query(query_builders.item_rows("", None, 1))
+        try:
+            if backend.claims is not None and not backend.claims.may("count"):
+                raise PermissionDenied(backend.claims.lacks("count"))
+            for at in range(0, len(orders) if items else 0, _CANCELLATIONS_MAX):
+                call = job.cancelling(orders[at : at + _CANCELLATIONS_MAX], items[0].sku)
+                await self._outcome(call, await backend.begin(call, None))
+        except _REJECTIONS as error:
+            job.first_pass.notes[
+                f"cancelled orders were not recorded, so an older export would sell them: {error}"
+            ] = None
 
     async def _complete(self, order: Order, call: Call[Accepted], begun: Any) -> None:
         """Wait for the sale of an order that the ledger did not have."""
         try:
-            outcome, is_own = await self._outcome(call, begun)
+            outcome = await self._outcome(call, begun)
         except IdempotencyKeyReused:
             await self._book(order)
         except _REJECTIONS as error:
             await self._reject(order, Plan(order.rows["sold"]), error)
         else:
-            order.applied.update(order.lines if is_own else ())
+            order.applied.update(() if outcome.replayed else order.lines)
             self._job.settle(order, Plan(), outcome.seq)
 
     async def _book(self, order: Order) -> None:
@@ -222,7 +251,7 @@ class OrderBooking:
         for _ in range(2 * ATTEMPTS_MAX):
             await self._refresh(order)
             plan, key = self._planner.plan(order, {}), ledger.next_key(order.reference)
-            if not plan.sale and not plan.back and plan.question is None:
+            if plan.is_settled:
                 return job.settle(order, plan, seq)
             if not job.accepts(order, plan):
                 return None
@@ -232,7 +261,7 @@ class OrderBooking:
                 else:
                     call = job.taking_back(order, self._feasible(order, plan), key)
                     rows = _causes(order, plan)
-                outcome, is_own = await self._outcome(call, await self._backend.begin(call, None))
+                outcome = await self._outcome(call, await self._backend.begin(call, None))
             except IdempotencyKeyReused:
                 continue
             except (AlreadyExists, QuantityExceeded) as error:
@@ -249,7 +278,7 @@ class OrderBooking:
                 return await self._reject(order, plan, error)
             else:
                 seq = outcome.seq
-                order.applied.update([row.line for row in rows if is_own])
+                order.applied.update([row.line for row in rows if not outcome.replayed])
         changing = InvalidRequest("this order keeps changing in the ledger; import it again")
         return await self._reject(order, Plan(), changing)
 
@@ -269,15 +298,13 @@ class OrderBooking:
         ]
         return Plan(back=back)
 
-    async def _outcome(self, call: Call[Accepted], begun: Any) -> tuple[Accepted, bool]:
-        """Wait for a command, and return its outcome and whether this run has applied it."""
+    async def _outcome(self, call: Call[Accepted], begun: Any) -> Accepted:
+        """Wait for a command, and send it again while its outcome is unknown."""
         for _ in range(ATTEMPTS_MAX - 1):
             with suppress(Unavailable, OutcomeUnknown):  # The idempotency key makes a retry safe.
-                outcome = await self._backend.end(begun)
-                return outcome, not outcome.replayed
+                return await self._backend.end(begun)
             begun = await self._backend.begin(call, None)
-        outcome = await self._backend.end(begun)
-        return outcome, not outcome.replayed
+        return await self._backend.end(begun)
 
     async def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
         job, rows = self._job, plan.sale

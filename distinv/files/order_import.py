@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import chain, groupby
+from operator import attrgetter
 
 from attrs import evolve
 from msgspec.structs import replace
@@ -25,14 +26,16 @@ from distinv.files.import_history import note_of_import
 from distinv.files.import_rows import ImportRow, NothingToDo
 from distinv.files.importing import BATCH_BYTES, Import
 from distinv.files.names import Problem
-from distinv.files.order_ledger import AMENDED
+from distinv.files.order_ledger import AMENDED, CANCELLED, order_key
 from distinv.files.order_pass import OrderPass
 from distinv.files.order_plan import UNSOLD, Order, Plan, TakeBack, sale_named, units_of
 from distinv.files.order_statuses import Role, Status, Verdict, status_question
+from distinv.files.questions import answer
 from distinv.files.statuses import is_cancellation, meaning_of
 from distinv.files.words import TOTALS
 from distinv.inventory.protocol.commands import (
     NO_METADATA,
+    Adjust,
     LineRow,
     Metadata,
     Operation,
@@ -42,15 +45,10 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS, is_text
-from distinv.model import ImportReport, LevelChange, Question
+from distinv.model import MAIN, ImportReport, LevelChange, Question
 
 _CHARGE = "with a total, a shipping charge or a fee"
 _STAYS_BACK = "orders that were cancelled or returned earlier were not sold again"
-_CHOICES = {
-    "changed_orders": ("update", "add", "skip"),
-    "archived_orders": ("new", "skip"),
-    "unmatched_returns": ("receive", "skip"),
-}
 _PREFIX_CHARS = 100
 
 
@@ -62,9 +60,6 @@ class OrderImport(Import):
 
     def _first_pass(self) -> FirstPass:
         options = self._table.options
-        for name, choices in _CHOICES.items():
-            if (value := getattr(options, name)) not in (None, *choices):
-                raise InvalidRequest(f"{name} must be {' or '.join(choices)}, not {value!r:.60}")
         if not is_text(options.reference_prefix or "", _PREFIX_CHARS, 0):
             raise InvalidRequest(
                 f"reference_prefix must be a string of at most {_PREFIX_CHARS} characters"
@@ -95,7 +90,7 @@ class OrderImport(Import):
             role = first.statuses.judge(row.about.reference, row.status).role
             if role == "charge" or (self._is_charge(row) and not self._is_item(row)):
                 tally.ignore(row.line, _CHARGE)
-            elif role in ("skip", "cancelled", "returned"):
+            elif role in ("skip", "cancelled", "returned", "void"):
                 tally.ignore(row.line, UNSOLD)
             else:
                 first.reject(row, error)
@@ -114,23 +109,28 @@ class OrderImport(Import):
         order, statuses = Order(reference, {}), self.first_pass.statuses
         unclear: Verdict | None = None
         cancelled: dict[int, Status] = {}
+        verdicts: dict[int, Verdict] = {}
         for row in self.first_pass.emptied.get(reference, ()):
             order.emptied.append((statuses.peek(reference, row.status).role, row))
         for line, group in groupby(rows, lambda row: row.line):
             first, *others = group
-            verdict = statuses.judge(reference, first.status)
+            verdict = verdicts[line] = statuses.judge(reference, first.status)
             role, cause = verdict.role, verdict.cause
             if first.sku in self._problems[0] and (role == "charge" or self._is_label(first, rows)):
                 self.tally.ignore(line, _CHARGE)
                 continue
+            if role is None and cause.meaning == "cancelled" and self._is_cancelled(first, rows):
+                role = "void"
             if role is None or role == "charge":
                 self.ask(order, [line], status_question(cause))
                 continue
             if role == "return" and self._is_returned_sale(first, verdict):
                 role, cause = "returned", cause._replace(is_answered=True)
                 verdict = verdict._replace(cause=cause)
-            if role == "skip" and not cause.is_answered:
-                order.unsold = min(cause, order.unsold or cause)
+            if role in ("skip", "void") and not cause.is_answered:
+                order.causes[role] = min(
+                    cause, order.causes.get(role, cause), key=attrgetter("name")
+                )
             if role == "returned":
                 unclear = verdict
             if role == "cancelled" and not cause.is_answered:
@@ -145,6 +145,8 @@ class OrderImport(Import):
                     self.first_pass.reject(first, error)
                 else:
                     self.tally.ignore(line, UNSOLD)
+        if any(row.status != rows[0].status for row in rows):
+            self._find_repeated_lines(order, verdicts)
         if unclear is not None:
             self._find_return_lines(order, unclear)
         if cancelled:
@@ -153,6 +155,15 @@ class OrderImport(Import):
             if times := [row.about.occurred_at_us for row in roles if row.about.occurred]:
                 order.occurred_us = order.occurred_us or min([at for at in times if at])
         return order
+
+    def _is_cancelled(self, negative: ImportRow, rows: Sequence[ImportRow]) -> bool:
+        """Return whether the sale to which a negative line could belong is itself cancelled."""
+        peek = self.first_pass.statuses.peek
+        roles = [
+            (row.sku, role) for row in rows if (role := peek(row.about.reference, row.status).role)
+        ]
+        own = {role for sku, role in roles if sku == negative.sku}
+        return not negative.sale and (own or {role for _, role in roles}) == {"cancelled"}
 
     def _is_returned_sale(self, row: ImportRow, verdict: Verdict) -> bool:
         """Return whether a line that the user calls a return is the sale itself."""
@@ -197,6 +208,33 @@ class OrderImport(Import):
         for role, row in kept.items():
             order.rows.setdefault(role, []).append(row)
 
+    def _find_repeated_lines(self, order: Order, verdicts: Mapping[int, Verdict]) -> None:
+        """Find the items that are listed under several statuses, as in a log of status changes."""
+        if (choice := self._table.options.repeated_lines) == "add":
+            return
+        items: dict[tuple[Role | None, str], dict[object, list[ImportRow]]] = {}
+        for row in order.of("sold", "return", "returned", "cancelled"):
+            verdict = verdicts[row.line]
+            if verdict.role != "cancelled" or choice == "once":
+                # A line that inherits several statuses from one column may have any of them.
+                is_mixed = len({at.column for at in verdict.statuses}) < len(verdict.statuses)
+                stage = row.line if is_mixed else self.first_pass.statuses.stage_of(verdict)
+                items.setdefault((verdict.role, row.sku), {}).setdefault(stage, []).append(row)
+        repeated: set[ImportRow] = set()
+        for (_, sku), stages in items.items():
+            if len(stages) == 1:
+                continue
+            kept, *others = sorted(stages.values(), key=_progress)
+            is_comparable = all(units_of(at).keys() <= units_of(kept).keys() for at in others)
+            if choice == "once" and is_comparable:
+                repeated.update(*others)
+            else:
+                lines = sorted({row.line for rows in stages.values() for row in rows})
+                self.ask(order, lines, _repeated_question(order, sku, is_comparable))
+        for line in sorted({row.line for row in repeated}):
+            self.tally.ignore(line, "repeating a line under another status")
+        order.drop(repeated)
+
     def _find_return_lines(self, order: Order, verdict: Verdict) -> None:
         """Tell lines that are returns from lines that were sold and have come back."""
         sold = {row.sku for row in order.of("sold")}
@@ -210,10 +248,8 @@ class OrderImport(Import):
             labels = {"return": "subtract the returned units", "cancel": "sell the others in full"}
             self.ask(order, unsure, status_question(verdict.cause, text, **labels))
         elif rows:
+            order.drop(set(rows))
             order.rows.setdefault("return", []).extend(rows)
-            lines = {row.line for row in rows}
-            if rest := [row for row in order.rows.pop("returned") if row.line not in lines]:
-                order.rows["returned"] = rest
 
     def _find_cancelling_lines(self, order: Order, causes: Mapping[int, Status]) -> None:
         """Ask about the cancelled lines that may undo a sale in another line."""
@@ -223,7 +259,8 @@ class OrderImport(Import):
             if (cause := causes.get(row.line)) is None:
                 continue
             key, has_sale = (row.sku, row.location), sale_named(order.reference, row.sale, prefix)
-            if sold[key] == cancelled[key] or (
+            is_log = self._table.options.repeated_lines == "once"
+            if (sold[key] and (is_log or sold[key] == cancelled[key])) or (
                 is_cancellation(cause.name) and (sold[key] or has_sale)
             ):
                 text = (
@@ -358,6 +395,17 @@ class OrderImport(Import):
                 operations.append(ReverseLines(seq, lines, location, about=about))
         return calls.together(operations, key)
 
+    def cancelling(self, orders: Sequence[Order], fallback: str) -> Call[Accepted]:
+        """Build the command that records unsold orders as cancelled, with ledger entries of 0."""
+        operations: list[Operation] = []
+        for order in orders:
+            rows = [*order.of("cancelled", "returned"), *[row for _, row in order.emptied]]
+            sku = min([row.sku for row in rows if self._is_item(row)], default=fallback)
+            about = self._marked(Metadata("correction", order.reference, CANCELLED))
+            operations.append(Adjust((LineRow(sku, 1), LineRow(sku, -1)), MAIN, about))
+        key = order_key("", [self.import_id, *[order.reference for order in orders]])
+        return calls.together(operations, key)
+
     def _marked(self, about: Metadata) -> Metadata:
         return replace(about, note=note_of_import(self.import_id, about.note))
 
@@ -381,6 +429,26 @@ class OrderImport(Import):
 def moved_back(plan: Plan) -> list[ImportRow]:
     """Return the goods that a plan takes back, as rows that sell a negative quantity."""
     return [ImportRow(0, each.key[0], each.location, -each.quantity) for each in plan.back]
+
+
+def _progress(rows: Sequence[ImportRow]) -> tuple[object, ...]:
+    """Sort the listings of an item: first by the most units ordered, then by the most back."""
+    units = Counter[str]()
+    for row in rows:
+        units[row.column] += row.quantity
+    ordered = units[""] + units["cancelled_quantity"]
+    times = sorted([row.about.occurred_at_us or 0 for row in rows])
+    return -ordered, -units.total(), units[""], times, sorted(units_of(rows).items())
+
+
+def _repeated_question(order: Order, sku: str, is_comparable: bool) -> Question:
+    text = f"order {order.reference!r} lists {sku!r} under several statuses"
+    add = answer("add up such lines", repeated_lines="add")
+    if not is_comparable:
+        text += " and locations; if these are the same units, delete all but one of the lines"
+        return Question("repeated_line", "location", text, (add,))
+    once = answer("count the units once, as in a log of status changes", repeated_lines="once")
+    return Question("repeated_line", "", f"{text}, which may be the same units", (once, add))
 
 
 def _sum_of(rows: Iterable[ImportRow]) -> int:

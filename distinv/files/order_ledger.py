@@ -31,6 +31,8 @@ from distinv.model import LedgerEntry, Page
 
 AMENDED = "order changed"
 """Start of the note of a sale or a reversal that changes the lines of an order."""
+CANCELLED = "order cancelled"
+"""Start of the note of an entry of 0 units, which records that an unsold order was cancelled."""
 LOOKUPS_PER_PAGE = 50
 """Number of lookups by reference that take about as long as reading a full page of the ledger."""
 _NUMBER = re.compile(r"(#?)([0-9]+)((?:\.0)?)")
@@ -72,6 +74,7 @@ class _Comeback(NamedTuple):
     is_amendment: bool
     reference: str
     occurred_us: int | None
+    import_id: str = ""
 
 
 @define
@@ -113,10 +116,16 @@ class OrderLedger:
         """The import that each command of an undo takes back."""
         self._imports: set[str] = set()
         """Ids of the imports that have been found, but not yet checked for an undo."""
+        self._undone_imports: set[str] = set()
+        self._cancellations: dict[str, set[str]] = {}
+        """The imports that have recorded an unsold order as cancelled, by reference."""
         self._unread: dict[int, set[str]] = {}
         """Commands whose entries do not say enough, and their references."""
         self._reversals: dict[int, list[_Comeback]] = {}
         """The reversals that `load_reversals` has found, by the seq that they reverse."""
+        self._reversal_seqs: set[int] = set()
+        self._withdrawn: dict[int, set[str]] = {}
+        """SKUs of each sale that its import had taken back itself, before it was undone."""
         self._forms: list[tuple[str, int, str]] = []
         """The ways in which recent sales write their numbers: prefix, padded width and suffix."""
         self._is_archived = False
@@ -127,7 +136,7 @@ class OrderLedger:
     # --- reading --------------------------------------------------------------------------------
 
     async def load(self, references: Collection[str]) -> None:
-        """Read the entries with these references, by a scan if that is cheaper than lookups."""
+        """Read the entries with these references."""
         backend = self._backend
         first = await backend.query_page(partial(_page, query_builders.ledger, limit=1), None)
         self._is_archived = first.archived_to > 0
@@ -140,8 +149,13 @@ class OrderLedger:
             forms = Counter([(at[1], len(at[2]) * (at[2][0] == "0"), at[3]) for at in numbers])
             self._forms = [form for form, _ in forms.most_common(_FORMS_MAX)]
             references = {*references, *[at for each in references for at in self._spelled(each)]}
+        await self._load_entries(references, first.as_of - first.archived_to)
+        await self._load_withdrawn()
+
+    async def _load_entries(self, references: Collection[str], commands: int) -> None:
+        """Scan the ledger if that is cheaper than looking up each reference."""
         pages = len(references) // LOOKUPS_PER_PAGE
-        if pages and first.as_of - first.archived_to <= pages * LIMITS.page_rows:
+        if pages and commands <= pages * LIMITS.page_rows:
             async with aclosing(self._pages(query_builders.ledger)) as scan:
                 async for page in scan:
                     self._add([each for each in page if each.reference in references])
@@ -151,6 +165,21 @@ class OrderLedger:
                     if not (pages := pages - 1):
                         break
         await self.refresh(references)
+
+    async def _load_withdrawn(self) -> None:
+        """Find the sales of undone imports that left nothing for the undo to reverse."""
+        sales = [
+            (seq, sku, found.imports[seq], units)
+            for found in self._entries.values()
+            for seq, units in found.sales.items()
+            if found.imports.get(seq) in self._undone_imports
+            for sku in by_sku(units).keys() - self._undone_skus(seq, None)
+        ]
+        await self.load_reversals([(seq, sku) for seq, sku, _, _ in sales])
+        for seq, sku, import_id, units in sales:
+            own = [at for at in self._reversals.get(seq, ()) if at.import_id == import_id]
+            if any(by_sku(at.units)[sku] for at in own) and not by_sku(self._left(seq, units))[sku]:
+                self._withdrawn.setdefault(seq, set()).add(sku)
 
     async def load_reservations(self, references: Collection[str]) -> None:
         for state in ("held", "committed", "waiting"):
@@ -164,6 +193,8 @@ class OrderLedger:
         for sku, since in {sku: seq for seq, sku in sorted(sales, reverse=True)}.items():
             async for page in self._pages(query_builders.ledger, sku=sku, since=since):
                 seqs |= {each.seq for each in page if each.kind == "reverse"}
+        seqs -= self._reversal_seqs
+        self._reversal_seqs |= seqs
         for seq in sorted(seqs):
             for row in (await self._backend.query(query_builders.command_at(seq))).rows:
                 self._imports.update(filter(None, [import_of(row)]))
@@ -196,6 +227,9 @@ class OrderLedger:
         for each in entries:
             seq, key, note = each.seq, (each.sku, each.location), each.note or ""
             import_id, is_sale = import_in_note(note), each.kind in _SALES
+            if each.kind == "adjust" and note.startswith(CANCELLED) and each.reference:
+                self._cancellations.setdefault(each.reference, set()).add(import_id)
+                self._imports.update([import_id] if has_history else ())
             is_return = each.reason == "returned" or (import_id and each.reason == "correction")
             if not (is_sale or each.kind == "reverse" or (each.kind == "receive" and is_return)):
                 continue
@@ -233,6 +267,7 @@ class OrderLedger:
             reference = undo_reference(import_id)
             async for page in self._pages(query_builders.ledger, reference=reference):
                 seqs |= {each.seq for each in page if each.kind == "reverse"}
+                self._undone_imports.update([import_id] if page else ())
             for seq in sorted(seqs - self._undos.keys()):
                 self._undos[seq] = import_id
                 for row in (await self._backend.query(query_builders.command_at(seq))).rows:
@@ -276,6 +311,10 @@ class OrderLedger:
     def has(self, reference: str) -> bool:
         return reference in self._entries
 
+    def is_cancelled(self, reference: str) -> bool:
+        """Return whether an import has found the order cancelled before any had sold it."""
+        return bool(self._cancellations.get(reference, set()) - self._undone_imports)
+
     def respellings(self, reference: str) -> list[str]:
         """Return the booked references that write the same number differently, such as `0017`."""
         return [each for each in self._spelled(reference) if each in self._entries]
@@ -296,6 +335,7 @@ class OrderLedger:
             sold.items() == units.items()
             and found.times[seq] == occurred_us
             and seq not in self._undone
+            and seq not in self._withdrawn
             for seq, sold in found.sales.items()
         )
 
@@ -373,7 +413,7 @@ class OrderLedger:
     def _undone_skus(self, seq: int, import_id: str | None) -> set[str]:
         """Return the SKUs of a command that the undo of an import, or any undo, has reversed."""
         undos = self._undone.get(seq, {}).items()
-        return {
+        return self._withdrawn.get(seq, set()) | {
             sku for at, units in undos if import_id in (None, self._undos[at]) for sku, _ in units
         }
 
@@ -402,7 +442,15 @@ def _comeback(seq: int, reversed_seq: int, units: Counter[Key], effect: Effect) 
     about = effect.about
     is_amendment = about.note.startswith(AMENDED)
     occurred_us = about.occurred_at_us if about.occurred else None
-    return _Comeback(seq, reversed_seq, units, is_amendment, about.reference, occurred_us)
+    return _Comeback(
+        seq,
+        reversed_seq,
+        units,
+        is_amendment,
+        about.reference,
+        occurred_us,
+        import_in_note(about.note),
+    )
 
 
 def _reversed_by(subject: Reversed | PartlyReversed) -> Counter[Key] | None:

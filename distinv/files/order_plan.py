@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 from typing import NamedTuple
 
 from attrs import Factory, define
@@ -36,8 +36,8 @@ class Order:
     rows: dict[Role, list[ImportRow]]
     """The rows by role. All quantities are positive."""
     occurred_us: int | None = None
-    unsold: Status | None = None
-    """A status such as "failed", which contradicts an earlier sale without cancelling it."""
+    causes: dict[Role, Status] = Factory(dict)
+    """The statuses, such as "failed", that contradict an earlier sale or return."""
     applied: set[int] = Factory(set)
     """The lines for which this import has applied a command."""
     emptied: list[tuple[Role | None, ImportRow]] = Factory(list)
@@ -46,9 +46,24 @@ class Order:
     def of(self, *roles: Role) -> list[ImportRow]:
         return [row for role in roles for row in self.rows.get(role, ())]
 
+    def drop(self, dropped: Set[ImportRow]) -> None:
+        kept = {role: [at for at in rows if at not in dropped] for role, rows in self.rows.items()}
+        self.rows = {role: rows for role, rows in kept.items() if rows}
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether the order has cancelled or returned lines, and no sold ones."""
+        roles = {*self.rows, *[role for role, _ in self.emptied]}
+        return "sold" not in self.rows and not roles.isdisjoint(("cancelled", "returned"))
+
     @property
     def lines(self) -> list[int]:
         return sorted({row.line for rows in self.rows.values() for row in rows})
+
+    @property
+    def back(self) -> Counter[str]:
+        """The units of all cancelled and returned lines, and of all returns."""
+        return by_sku(units_of(self.of("cancelled", "returned", "return")))
 
     @property
     def returned_in_total(self) -> Counter[str]:
@@ -101,6 +116,10 @@ class Plan:
     stays_back: bool = False
     """Whether the file lists the order as sold, although all of it has been taken back."""
 
+    @property
+    def is_settled(self) -> bool:
+        return not self.sale and not self.back and self.question is None
+
 
 @define
 class Planner:
@@ -144,6 +163,7 @@ class Planner:
             order.rows.keys() == {"sold"}
             and not self.ledger.has(order.reference)
             and order.reference not in self.ledger.reserved
+            and not self.ledger.is_cancelled(order.reference)
             and not self.ledger.respellings(order.reference)
             and not self._may_be_archived(order)
         )
@@ -167,7 +187,10 @@ class Planner:
         kept = units_of(order.of("sold"))
         ordered = units_of(order.of("sold", "cancelled", "returned", "skip"))
         sold = self._sold(booked, kept, ordered)
-        surplus = _without(sold - ordered, booked.back) if ordered else Counter()
+        # A file may leave out the units that have come back, but not those that it lists as back.
+        back = order.back
+        listed = Counter({sku: back[sku] for sku, _ in kept})
+        surplus = _without(sold - ordered, booked.back - listed) if ordered else Counter()
         differs = bool(surplus or kept - sold)
         # The file may hold another part of the order, if it agrees about the lines that both have.
         shared = Counter({key: each for key, each in sold.items() if key in ordered})
@@ -181,8 +204,8 @@ class Planner:
                 return _ignoring(order, "of orders that were booked before with other lines")
             if self.options.changed_orders != "update":
                 return Plan(question=self._changed_question(order, difference, may_add=may_add))
-        if order.unsold and (sold - kept) & _without(units_of(order.of("skip")), booked.back):
-            return Plan(question=_unsold_question(order, order.unsold))
+        if question := _contradiction(order, booked, sold - kept):
+            return Plan(question=question)
         self._take_back(plan, booked, surplus, "amended")
         plan.sale = _limited(order.of("sold"), kept - sold)
         if booked.sales:
@@ -225,7 +248,7 @@ class Planner:
         """Describe how the booked order differs from the file, or return "" if it does not."""
         if sold and differs:
             return f"was already booked with other lines ({self._listed(sold)})"
-        if order.rows.keys() == {"return"}:
+        if order.rows.keys() - {"void"} == {"return"}:
             # A second return under the same reference may or may not include the first.
             returns = by_sku(units_of(order.of("return")))
             times = booked.return_times
@@ -240,6 +263,11 @@ class Planner:
             return "was already booked with another time"
         elif order.reference in self.ledger.reserved and "sold" in order.rows and not sold:
             return "already has an open reservation, which will sell it when it is fulfilled"
+        elif "sold" in order.rows and not sold and self.ledger.is_cancelled(order.reference):
+            return (
+                "was cancelled or returned in an earlier import; either this file is older, or the "
+                "order has been reinstated"
+            )
         for name in () if sold else self.ledger.respellings(order.reference):
             ordered = units_of(order.of("sold", "cancelled", "returned"))
             if ordered and self._sold(self.ledger.booked(name), ordered, ordered) == ordered:
@@ -258,8 +286,8 @@ class Planner:
         booked, sold_skus = states[order.reference], by_sku(sold)
         kept = units_of(order.of("sold", "skip"))
         gone = sold - kept if ordered else Counter()
-        skipped = {row.line for row in order.of("skip")}
-        for row in order.of("cancelled", "returned", "skip"):
+        skipped = {row.line for row in order.of("skip", "void")}
+        for row in order.of("cancelled", "returned", "skip", "void"):
             if not sold_skus[row.sku] or row.line in skipped:
                 plan.ignored[row.line] = UNSOLD
         for row in order.of("sold", "return"):
@@ -377,9 +405,20 @@ def _ignoring(order: Order, reason: str) -> Plan:
     return Plan(ignored=dict.fromkeys(order.lines, reason))
 
 
-def _unsold_question(order: Order, status: Status) -> Question:
-    text = f"order {order.reference!r} was already sold, but now has the status {status.name!r}"
-    return status_question(status, text, cancel="take such orders back", skip="leave them sold")
+def _contradiction(order: Order, booked: Booked, unlisted: Counter[Key]) -> Question | None:
+    """Ask about a booked sale or return that, according to the file, did not take place."""
+    skipped = _without(units_of(order.of("skip")), booked.back)
+    if (status := order.causes.get("skip")) and unlisted & skipped:
+        text = f"order {order.reference!r} was already sold, but now has the status {status.name!r}"
+        return status_question(status, text, cancel="take such orders back", skip="leave them sold")
+    back = booked.back - order.back
+    if (status := order.causes.get("void")) and any(back[row.sku] for row in order.of("void")):
+        text = (
+            f"{order.reference!r} already has a return, but now has the status {status.name!r}; if "
+            "the goods did not come back, reverse that return by hand"
+        )
+        return status_question(status, text, skip="leave such returns as they are")
+    return None
 
 
 def _archived_question(order: Order) -> Question:

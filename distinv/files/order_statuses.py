@@ -21,8 +21,10 @@ from distinv.model import Question, StatusCount, StatusMeaning
 STATUSES_MAX = 1_000
 """Maximum number of different statuses in a file."""
 
-Role: TypeAlias = Literal["sold", "skip", "cancelled", "returned", "return", "charge"]
-"""A `cancelled` or `returned` line is no longer sold. A `return` line reports goods coming back."""
+Role: TypeAlias = Literal["sold", "skip", "cancelled", "returned", "return", "void", "charge"]
+"""A `cancelled` or `returned` line is no longer sold. A `return` line reports goods coming back,
+and a `void` line is a return that did not take place.
+"""
 Place: TypeAlias = Literal["line", "continuation", "header"]
 """A continuation has no reference of its own, and a header has neither a SKU nor a quantity."""
 
@@ -45,6 +47,7 @@ _REPORTED: dict[str | None, StatusMeaning] = {
     "cancelled": "cancel",
     "return": "return",
     "returned": "return",
+    "void": "skip",
     "charge": "skip",
 }
 
@@ -73,6 +76,9 @@ class Status(NamedTuple):
     is_answered: bool = False
     is_state: bool = False
     """Whether an unknown word stands among the states of orders, and not among types of lines."""
+    column: str = ""
+    is_total: bool = False
+    """Whether the status takes back the whole line, whatever its returned quantity says."""
 
 
 class Verdict(NamedTuple):
@@ -150,6 +156,9 @@ class OrderStatuses:
         if (verdict := self._verdicts.get(key)) is None:
             line, order = self._lines[number], [self._lines[each] for each in key[0]]
             statuses = [*map(self._status_of, line.cells), *self._inherited(line, order)]
+            is_typed = any(each.meaning in ("return", "refund") for each in statuses)
+            if is_typed or line.is_negative:
+                statuses = [self._on_return(each, line, is_typed=is_typed) for each in statuses]
             verdict = self._verdicts[key] = _verdict(tuple(dict.fromkeys(statuses)), line)
         return verdict
 
@@ -159,6 +168,14 @@ class OrderStatuses:
     def states_return(self, number: int) -> bool:
         """Return whether a quantity of the line shows how many units came back."""
         return self._lines[number].is_negative or self._lines[number].counts_returns
+
+    def stage_of(self, verdict: Verdict) -> tuple[str, ...]:
+        """Return the statuses that would tell a line from its repetition in a log of changes."""
+        # The exports of known systems are not logs, but several of them may have been joined.
+        found = [
+            at for at in verdict.statuses if not self._is_system or scope_of(at.column) != "line"
+        ]
+        return tuple(sorted([each.name for each in found]))
 
     def continues(self, number: int) -> bool:
         return self._lines[number].place == "continuation"
@@ -188,7 +205,25 @@ class OrderStatuses:
         if given == "return" and (is_unsold or meaning in ("returned", "refunded")):
             given = "returned"
         is_state = given == "return" and meaning is None and self._holds_states(cell.heading)
-        return Status(name, given or meaning, given is not None, is_state)
+        return Status(name, given or meaning, given is not None, is_state, cell.heading, is_unsold)
+
+    def _on_return(self, status: Status, line: _Line, *, is_typed: bool) -> Status:
+        """Return what a status means on a line that is negative or has the type of a return.
+
+        "Cancelled" can mean that the line cancels a sale, or that the return itself is cancelled.
+        Such a status gets a name of its own, so that an answer does not affect the sales.
+        """
+        if status.meaning != "cancelled" and (status.meaning != "skip" or status.is_answered):
+            return status
+        name = f"{status.name} ({'negative' if line.is_negative else 'return'})"
+        meaning: Meaning = "cancelled"
+        if given := self._answers.get(name.casefold()):
+            meaning = "skip" if given == "cancelled" else given
+        elif status.meaning == "skip" or (is_typed and scope_of(status.column) != "order"):
+            meaning = "skip"
+        elif is_cancellation(status.name) and not is_typed:
+            name, meaning = status.name, "return"
+        return Status(name, meaning, given == "skip", column=status.column)
 
     def _holds_states(self, heading: str) -> bool:
         found = {meaning_of(word) for word, where in self._headings.items() if heading in where}
@@ -257,17 +292,17 @@ def _verdict(statuses: tuple[Status, ...], line: _Line) -> Verdict:
     is_return = line.is_negative or "return" in first or "refund" in first
     roles: dict[Meaning | None, Role | None]
     """The role that each meaning gives this line. The first meaning that occurs decides."""
-    if "cancelled" in first and ("return" in first or "refund" in first):
-        return Verdict("skip", first["cancelled"]._replace(is_answered=True), statuses)
     if is_return:
         # A negative quantity or a returned one shows that a refund was for goods that came back.
         came_back = line.is_negative or line.counts_returns or {"return", "returned"} & first.keys()
-        roles = {"charge": "charge", "skip": "skip", "cancelled": "return", None: None}
+        roles = {"charge": "charge", "skip": "void", "cancelled": None, None: None}
         roles |= {} if came_back else {"refund": None}
         roles |= {} if "sold" in first else {"open": None}
     else:
         roles = {"charge": "charge", "cancelled": "cancelled", "skip": "skip", None: None}
-        if not line.counts_returns:
+        if not line.counts_returns or any(
+            at.meaning == "returned" and at.is_total for at in statuses
+        ):
             roles |= {"returned": "returned", "refunded": None}
         roles |= {"sold": "sold"}
         roles |= {} if {"returned", "refunded"} & first.keys() else {"open": None}
@@ -291,6 +326,12 @@ def _doubt_about(status: Status) -> tuple[str, dict[str, str]]:
     if status.meaning == "refund":
         text = f"the line type {name!r} does not say whether the goods came back"
         labels = {"return": "put the goods back into stock", "skip": "leave the stock as it is"}
+    elif status.meaning == "cancelled":
+        text = (
+            f"cannot tell from the status {name!r} whether the line cancels a sale, or is a return "
+            "that was cancelled"
+        )
+        labels = {"return": "put the goods back into stock", "cancel": "ignore such returns"}
     elif status.meaning == "refunded" and re.match("partial|teil", name.casefold()):
         text = (
             f"the status {name!r} does not say which goods came back, if any; a column with the "

@@ -30,6 +30,14 @@ async def test_overlapping_imports_at_once_sell_each_order_once(tmp_path: Path) 
         assert await stock(shop) == [(8, 8), (7, 7), (7, 7)]
 
 
+async def test_older_export_does_not_sell_cancelled_orders(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        for status, asked in (("void", 0), ("void", 0), ("paid", 5)):
+            more = f"2,{B},1,{status}\n3,{C},1,{status}\n"
+            report = await shop.import_file(export(tmp_path / "a.csv", status, more), kind="orders")
+            assert (report.refused, await stock(shop)) == (asked, UNSOLD)
+
+
 async def test_half_sold_order_is_completed_and_can_be_cancelled(tmp_path: Path) -> None:
     async with stocked() as (shop, _):
         before(shop, C, Fulfill, lambda: 1 / 0)

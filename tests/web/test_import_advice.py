@@ -82,6 +82,8 @@ CASES = {
     "status": ordering("1,MUG,2,Ist's da?\n2,MUG,1,A&B = C", "status status", 6),
     "changed order": ordering("7,MUG,3,paid", "changed_order", 7),
     "restarted numbers": ordering("7,MUG,3,paid", "changed_order", 6, 2),
+    "status log": ordering("8,MUG,2,paid\n8,MUG,2,shipped", "repeated_line", 7),
+    "negative and cancelled": ordering("7,MUG,-1,cancelled", "status", 10),
     "unmatched return": ordering("8,MUG,-2,paid", "unmatched_return", 11),
 }
 
@@ -249,7 +251,9 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
         "changed_orders": "skip",
         "archived_orders": "new",
         "unmatched_returns": "receive",
+        "repeated_lines": "once",
         "reference_prefix": "till 2/",
+        "after_undo": "rest",
     }
     no_answers = {"path", "kind", "import_id", "progress", "count", "refused_to"}
     assert set(inspect.signature(store.import_file).parameters) == {*options, *no_answers}
