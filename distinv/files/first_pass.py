@@ -116,12 +116,17 @@ class FirstPass:
 
     def _read_row(self, row: Row) -> ImportRow | None:
         try:
-            return self._parse(row)
+            parsed = self._parse(row)
         except NothingToDo as nothing:
             if row.line != self._last_active_line:
                 self.tally.ignore(row.line, str(nothing))
         except InvalidRequest as error:
             self._reject(row, error)
+        else:
+            # The line may have been ignored because another of its quantities is blank.
+            self.tally.ignored.pop(row.line, None)
+            self._last_active_line = row.line
+            return parsed
         return None
 
     def _parse(self, row: Row) -> ImportRow:
@@ -169,11 +174,8 @@ class FirstPass:
         return replace(rows[0], written=total_of(parts), unit=max(stated))
 
     def _add(self, row: ImportRow, part: int) -> None:
-        self._last_active_line = row.line
         if row.quantity < 0 or row.written:
             self._has_signs = True
-        # The line may have been marked as ignored because another location's cell is blank.
-        self.tally.ignored.pop(row.line, None)
         first = self.named.setdefault(row.location, {}).setdefault(row.sku, row.line)
         item = row.item
         if item and item.scale is None and (item.unit or "").casefold() in FRACTIONAL_UNITS:

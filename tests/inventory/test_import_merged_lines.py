@@ -51,6 +51,15 @@ def test_sum_of_lots_keeps_their_unit(store: InventoryStore, tmp_path: Path) -> 
     assert [level.on_hand for level in store.iter_levels()] == [5_000, 7]
 
 
+def test_lot_at_one_of_several_locations_is_not_ignored(
+    store: InventoryStore, tmp_path: Path
+) -> None:
+    store.put_location("north")
+    path = write(tmp_path, "sku,lot,Stock north,Stock main", "MUG,a,5,1", "MUG,b,2,", "MUG,c,,4")
+    report = store.import_file(path, kind="set")
+    assert (report.applied, report.without_effect) == (3, 0)
+
+
 def test_file_of_rejected_lines_has_every_lot(store: InventoryStore, tmp_path: Path) -> None:
     path, rest = write(tmp_path, "sku,lot,on_hand", "mug,a,2", "mug,b,3"), tmp_path / "rest.csv"
     store.import_file(path, kind="set", on_error="skip", refused_to=rest)
