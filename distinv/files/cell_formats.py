@@ -125,7 +125,8 @@ _NUMBER = re.compile(
 
 The possessive quantifiers prevent slow backtracking on long runs of spaces.
 """
-_PRICE = re.compile(r"\d{1,6}([.,])\d\d")
+_PRICES = {mark: re.compile(rf"\0\s*+\d{{1,6}}[{mark}]\d\d\s*+\0") for mark in ".,"}
+"""Matches a price among cells that are joined by NUL, for each decimal separator."""
 _PRICE_HEADING = re.compile(
     r"price|preis|prix|preci?o|preço|prezz|prijs|pris\b|cost|kost|coût|valuation|betrag|montant"
     r"|\b(cena|rrp|msrp|uvp|ek|vk|eur|usd|gbp|chf)\b|[€$£]",
@@ -203,16 +204,16 @@ class NumberFormat:
         if mark:
             self._seen.add(mark)
 
-    def note_price(self, text: str, heading: str) -> None:
-        """If `text` is a price with two decimal places, record its decimal separator.
+    def note_prices(self, heading: str, cells: Sequence[Any]) -> None:
+        """Record the decimal separators of the cells that are prices with two decimal places.
 
         The heading must denote a price, because shelves, versions and dates can look the same.
         """
-        found = _PRICE.fullmatch(text.strip())
-        if found is None or found[1] in self._elsewhere:
-            return
         if _PRICE_HEADING.search(heading[:100]):
-            self._elsewhere.add(found[1])
+            text = "\0".join(["", *[cell for cell in cells if type(cell) is str], ""])
+            self._elsewhere.update(
+                [mark for mark, price in _PRICES.items() if mark in text and price.search(text)]
+            )
 
     @property
     def decimal(self) -> str:

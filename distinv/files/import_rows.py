@@ -16,7 +16,7 @@ import msgspec
 from attrs import frozen
 
 from distinv.api import calls
-from distinv.api.arguments import metadata_of, with_defaults
+from distinv.api.arguments import time_us_of, with_defaults
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.files.cell_formats import exact, is_blank
 from distinv.files.columns import Wanted
@@ -186,17 +186,18 @@ def _attributes(row: Row) -> Any:
 
 
 def _about(row: Row) -> Metadata:
-    if _METADATA.isdisjoint(row.values):
+    values = row.values
+    if _METADATA.isdisjoint(values):
         return NO_METADATA
-    fields: dict[str, Any] = {name: _text(row, name) for name in _ABOUT if name in row.values}
-    if "occurred_at" in row.values and not is_blank(row.values["occurred_at"]):
-        fields["occurred_at"] = _time(row, "occurred_at")
-    if _SHORTENED.fullmatch(reference := fields.get("reference") or ""):
+    reason, reference, note = [(name in values and _text(row, name)) or "" for name in _ABOUT]
+    has_time = "occurred_at" in values and not is_blank(values["occurred_at"])
+    at = time_us_of(_time(row, "occurred_at")) if has_time else None
+    if "E+" in reference and _SHORTENED.fullmatch(reference):
         raise InvalidRequest(
             f"the spreadsheet program has shortened the reference to {reference!r:.60}; format "
             "the column as text, and enter the references again"
         )
-    about = metadata_of(fields)
+    about = Metadata(reason, reference, note, at)
     check_metadata(about)
     return about
 

@@ -86,7 +86,7 @@ class RowReader:
         self.missing: list[str] = []
         """For JSON, the required columns that these keys lack."""
         self.has_modifiers = any(name in columns.cells for name in MODIFIERS)
-        self._nameless = [at for at, heading in enumerate(headings) if not heading.strip()]
+        self.nameless = [at for at, heading in enumerate(headings) if not heading.strip()]
 
     @property
     def is_plain(self) -> bool:
@@ -116,9 +116,9 @@ class RowReader:
         return values
 
     def problem(self, cells: Sequence[Any]) -> str:
-        """Return an error message if the row has too many cells, or else an empty string."""
+        """Return an error message for a row with surplus cells, unless they are harmless."""
         width = len(self.headings)
-        if len(cells) > width and (any(cells[width:]) or _has_split_decimal(cells)):
+        if any(cells[width:]) or _has_split_decimal(cells):
             return (
                 f"this line has {len(cells)} cells, but there are only {width} headings; put "
                 "quotation marks around any text or number that contains the separator"
@@ -129,14 +129,12 @@ class RowReader:
         """Return the first non-empty cell in a column without a heading. Cells that contain only
         digits are skipped, because they may be row numbers.
         """
-        texts = [str(cells[at]).strip() for at in self._nameless if at < len(cells)]
+        texts = [str(cells[at]).strip() for at in self.nameless if at < len(cells)]
         return next((text for text in texts if text and not text.isdigit()), "")
 
     def is_sum(self, values: Mapping[str, Any], cells: Sequence[Any], amount: str) -> bool:
-        """Return whether this is a totals row: it has a quantity, and no text other than
-        "Total".
-        """
-        if values.get("sku") or not amount or amount not in values:
+        """Return whether a row without a SKU has a quantity, and no text other than "Total"."""
+        if amount not in values:
             return False
         others = [cell for at, cell in enumerate(cells) if at not in self.columns.cells[amount]]
         texts = [cell for cell in others if isinstance(cell, str) and cell.strip()]
@@ -266,7 +264,9 @@ class Table:
         """
         amount = self.wanted.amount
         corrections = Corrections(self.wanted, self.options.statuses)
-        evidence = Evidence(self.kind, self.wanted, self.locations, self._note_prices)
+        # A price in JSON has a decimal point in every country.
+        prices = NumberFormat(None) if self.is_json else self.number_format
+        evidence = Evidence(self.kind, self.wanted, self.locations, prices.note_prices)
         unusable: dict[str, int] | None = {}
         last: RowReader | None = None
         has_rows = is_placed = False
@@ -355,6 +355,8 @@ class Table:
         """Yield each raw row with its reader, its cells, its values and its problem."""
         reader = self._reader
         width, amount = len(self.headings), self.wanted.amount
+        used = {at: name for name, each in self.columns.cells.items() for at in each}
+        used |= {at: amount for each in self.columns.by_location.values() for at in each}
         stray = ""
         needs_location: bool | None = None
         lacking = set(self.wanted.needed if self.is_json else ())
@@ -371,19 +373,22 @@ class Table:
             if row.note and row.note not in self.notes:
                 self.notes.append(row.note)
             if row.marked:
-                cells, unreadable = self._settle(cells)
+                cells, unreadable = settle(
+                    cells, self.headings, used, amount, is_literal=self.is_literal
+                )
                 if not cells:
                     continue
                 problem = problem or unreadable
             if cells and cells == reader.headings:
                 continue  # The headings are repeated on each printed page.
-            problem = problem or reader.problem(cells)
+            if len(cells) > width:
+                problem = problem or reader.problem(cells)
             if self.is_json and not problem and (missing := reader.missing):
                 problem = (
                     f"this object has no {missing[0]}; its keys are "
                     f"{', '.join(reader.headings)!r:.200}"
                 )
-            if not stray and (stray := reader.stray(cells)):
+            if reader.nameless and not stray and (stray := reader.stray(cells)):
                 self.notes.append(
                     f"ignored text in a column without a heading, such as {stray!r:.60} in line "
                     f"{row.line}"
@@ -398,7 +403,7 @@ class Table:
             values = reader.values(cells)
             if not self.is_literal:
                 self._clean(values)
-                if reader.is_sum(values, cells, amount):
+                if not values.get("sku") and reader.is_sum(values, cells, amount):
                     values["sku"] = "Total"
                 is_guess = reader.columns.guesses_locations
                 if is_guess and "location" not in values and not self._lack_of(values):
@@ -418,12 +423,14 @@ class Table:
                 problem = problem or "a quantity to subtract cannot be negative"
             yield row, reader, cells, values, problem
         if lacking and self.headings:
-            rows = [row.cells for row in itertools.islice(self.cell_rows(), _SAMPLED_ROWS)]
-            columns = self.find_columns(self.headings)
+            columns, rows = self.find_columns(self.headings), self._sample()
             if asked := missing_questions(
                 0, self.headings, columns, self.wanted, rows, self.locations
             ):
                 raise asking(*asked)
+
+    def _sample(self) -> list[Any]:
+        return [row.cells for row in itertools.islice(self.cell_rows(), _SAMPLED_ROWS)]
 
     def _names_locations(self) -> bool:
         """Return whether any row has a value in the location column."""
@@ -461,9 +468,8 @@ class Table:
         text += f"{where}; fill it in, in the file or in the system that exported it"
         if isinstance(self.options.columns, Sequence):
             return Question("missing_column", name, text)
-        rows = [row.cells for row in itertools.islice(self.cell_rows(), _SAMPLED_ROWS)]
         columns = self.find_columns(self.headings) if self.is_json else self.columns
-        answers = choices(name, self.headings, columns, rows)
+        answers = choices(name, self.headings, columns, self._sample())
         return Question("missing_column", name, text, tuple(answers))
 
     def column_with(self, skus: Container[str], least: int) -> str:
@@ -485,26 +491,16 @@ class Table:
         counts = Counter(label for label, _ in sorted(found)).most_common(1)
         return counts[0][0] if counts and counts[0][1] >= least else ""
 
-    def _settle(self, cells: Sequence[Any]) -> tuple[list[Any], str]:
-        """Resolve the errors and merged cells of a row. See `marked_cells.settle`."""
-        columns, amount = self.columns, self.wanted.amount
-        used = {at: name for name, each in columns.cells.items() for at in each}
-        used |= {at: amount for each in columns.by_location.values() for at in each}
-        return settle(cells, self.headings, used, amount, is_literal=self.is_literal)
-
     def _clean(self, values: dict[str, Any]) -> None:
         """Strip padding from text values, and drop a placeholder location such as `N/A`."""
         for column, value in values.items():
-            if type(value) is str and not (column == "location" and value in self.locations):
+            if type(value) is not str or value.isalnum():
+                continue
+            if column != "location" or value not in self.locations:
                 values[column] = clean(value, is_code=column not in ("name", "note", "reason"))
         location = values.get("location")
-        if location is not None and is_blank(location) and location not in self.locations:
+        if location is not None and location not in self.locations and is_blank(location):
             del values["location"]
-
-    def _note_prices(self, heading: str, cells: Sequence[Any]) -> None:
-        """Learn the decimal separator from the cells of a column of prices."""
-        for cell in () if self.is_json else {cell for cell in cells if type(cell) is str}:
-            self.number_format.note_price(cell, heading)
 
     def find_columns(self, headings: Sequence[str]) -> Columns:
         """Identify the columns from `headings`. Raises InvalidRequest if they are ambiguous."""
