@@ -123,7 +123,7 @@ class Names:
             is_guess
             and least
             and not table.is_listed
-            and (codes := table.column_with(self._others, least))
+            and (codes := table.column_with(self._others, least, short_ids=not self._creates))
         ):
             cause = (
                 "none of the SKUs in the file matches an existing item, but the values in column "

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import re
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import Any
@@ -18,6 +19,7 @@ from distinv.files.contents import number_of
 from distinv.files.corrections import INHERITED_CHARS as INHERITED_CHARS
 from distinv.files.corrections import MODIFIERS, Corrections, is_negative
 from distinv.files.evidence import Evidence, watched
+from distinv.files.headings import heading_of
 from distinv.files.marked_cells import settle
 from distinv.files.missing_columns import choices, missing_questions
 from distinv.files.places import section_place
@@ -29,6 +31,7 @@ _READERS_MAX = 256
 _COLUMNS_SHOWN = 6
 _SAMPLED_ROWS = 50
 """Number of rows from which the answers to a question about an empty column are drawn."""
+_ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
 _CORE = ("sku", "quantity", "on_hand", "location", "unit", "reference", "name", "reason", "note")
 """The columns whose headings show whether a file was written for distinv."""
 
@@ -472,11 +475,15 @@ class Table:
         answers = choices(name, self.headings, columns, self._sample())
         return Question("missing_column", name, text, tuple(answers))
 
-    def column_with(self, skus: Container[str], least: int) -> str:
+    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
         """Return the heading of an unused column or a column of barcodes that holds at least
         `least` of these SKUs, or an empty string. This reads the whole file.
+
+        A short number may be a row number or a price that happens to equal a SKU. It counts only
+        if `short_ids` is true, and only in a column of ids that does not number the rows.
         """
         found: set[tuple[str, str]] = set()
+        ids: dict[str, list[int]] = {}
         for row in self.source(self.heading_line, len(self.headings)):
             headings, columns, cells = self.headings, self.columns, row.cells
             if self.is_json:
@@ -485,9 +492,14 @@ class Table:
             for at in (*columns.unused, *columns.cells.get("barcode", ())):
                 cell = cells[at] if at < len(cells) else ""
                 code = clean(str(cell)) if type(cell) in (str, int) else ""
-                # A short number may be a row number or a price that happens to equal a SKU.
-                if code in skus and (len(code) > 3 or not code.isdigit()):
-                    found.add((label_of(headings, at), code))
+                if len(code) > 3 or not code.isdecimal():
+                    if code in skus:
+                        found.add((label_of(headings, at), code))
+                elif short_ids and _ID.search(heading_of(headings[at])):
+                    ids.setdefault(label_of(headings, at), []).append(int(code))
+        for label, numbers in ids.items():
+            if sorted(numbers) != [*range(min(numbers), max(numbers) + 1)]:
+                found.update((label, str(each)) for each in numbers if str(each) in skus)
         counts = Counter(label for label, _ in sorted(found)).most_common(1)
         return counts[0][0] if counts and counts[0][1] >= least else ""
 
