@@ -323,6 +323,8 @@ def _summary(report: ImportReport, *, restarts: bool = False, has_orders: bool =
     if may_change and any(each.answers for each in report.questions):
         return f"{summary}. Correct the file, or add an answer from above to the command"
     if report.lines == report.applied + report.replayed + report.refused + report.without_effect:
+        if not report.applied + report.replayed:
+            return f"{summary}. Correct the file, and import it again"
         return f"{summary}. Import the rejected lines from a separate file"
     if may_change:
         return f"{summary}; the import stopped. Correct the file, or use --skip-errors"

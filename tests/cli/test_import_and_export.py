@@ -130,7 +130,9 @@ def test_partial_import_advises_resuming_with_the_same_file() -> None:
     wrong = (LineError(4, "insufficient_stock", "9 wanted"),)
     nothing = ImportReport("x", lines=9, applied=0, replayed=0, refused=1, errors=wrong, seq=0)
     part = ImportReport("x", lines=9, applied=2, replayed=0, refused=1, errors=wrong, seq=7)
+    every = ImportReport("x", lines=1, applied=0, replayed=0, refused=1, errors=wrong, seq=0)
     assert "Correct the file" in _summary(nothing)
+    assert "Correct the file" in _summary(every)
     assert "the unchanged file with --skip-errors" in _summary(part)
 
 

@@ -74,3 +74,10 @@ def test_german_answers_depend_on_the_options_and_the_kind():
 def test_unknown_question_and_answer_fall_back_to_english():
     assert german("cause", Question("new", "", "the cause")) == "The cause"
     assert german("answer", Answer("do it", {"create": True, "new": 1})) == "Do it"
+
+
+def test_german_answer_says_that_each_line_counts_as_one_unit(calls):
+    labels = [getattr(call.args[0], "value", "") for call in calls if call.args]
+    (label,) = [each for each in labels if "one unit" in str(each)]
+    answer = Answer(label, {"columns": {"Serial": ""}})
+    assert german("answer", answer) == "Jede Zeile als ein Stück zählen"
