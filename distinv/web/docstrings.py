@@ -18,11 +18,6 @@ def description_of(docstring: str | None) -> str:
     return "\n\n".join([" ".join(paragraph.split()) for paragraph in prose.split("\n\n")])
 
 
-def summary_of(docstring: str | None) -> str:
-    """Return the summary line."""
-    return description_of(docstring).partition("\n")[0]
-
-
 def field_description(kind: type, name: str) -> str:
     """Return the docstring below a field of a class or its bases, or "" if there is none."""
     found = (_fields_in(each.__module__).get((each.__name__, name)) for each in kind.__mro__)

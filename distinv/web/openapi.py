@@ -103,9 +103,10 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
     done = {"description": "Success", "headers": _headers(*filter(sent.get, sent))}
     if each.status != 204:
         done["content"] = _content(each, schemas)
+    summary, _, more = description_of(each.run.__doc__).partition("\n\n")
     found: dict[str, Any] = {
         "operationId": each.name,
-        "summary": each.summary,
+        "summary": summary,
         "parameters": parameters,
         "responses": {
             str(each.status): done,
@@ -117,7 +118,7 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
             },
         },
     }
-    if more := description_of(each.run.__doc__).partition("\n\n")[2]:
+    if more:
         found["description"] = more
     if has_etag and each.method == "GET":
         found["responses"]["304"] = {"description": "Not modified", "headers": _headers("ETag")}

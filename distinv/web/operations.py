@@ -29,7 +29,6 @@ from distinv.client.status import ClusterStatus
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
 from distinv.model import Item, Level, Location, Page, Receipt, Reservation
 from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
-from distinv.web.docstrings import summary_of
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import RequestError
 from distinv.web.requests import (
@@ -73,8 +72,8 @@ class Operation:
     path: str
     """Path template with parameters in braces. A trailing SKU or name may contain slashes."""
     name: str
-    summary: str
     run: Run
+    """The handler, whose docstring describes the operation in the OpenAPI document."""
     query: type[msgspec.Struct] | None
     body: type[msgspec.Struct] | None
     gives: Any
@@ -157,7 +156,7 @@ def operation(
         hints = get_type_hints(run)
         OPERATIONS.append(
             Operation(
-                *(method, path, run.__name__, summary_of(run.__doc__), run),
+                *(method, path, run.__name__, run),
                 hints.get("query"),
                 hints.get("body"),
                 hints["return"],

@@ -12,7 +12,7 @@ from distinv.web.page.draft import FIELDS_PER_LINE, LINES_MAX, Draft, DraftLine
 from distinv.web.page.language import FormError
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.undo import read_booking
-from distinv.web.page.visit import Visit, new_key
+from distinv.web.page.visit import Visit, new_key, with_query
 
 PATH = "/ui/scan"
 _RIGHTS = {"delivery": "receive", "move": "receive", "sale": "sell", "write-off": "count"}
@@ -111,7 +111,7 @@ class _Screen:
 
     def address(self, **more: str) -> str:
         """Return the address of the screen with the settings that outlast a booking."""
-        return self._visit.link(PATH, **{name: self.settings[name] for name in _KEPT} | more)
+        return with_query(PATH, {name: self.settings[name] for name in _KEPT} | more)
 
     async def book(self) -> Receipt:
         _, client, settings = self._visit.language, self._visit.client, self.settings

@@ -156,11 +156,7 @@ class Visit:
 
     def url(self, path: str, /, **query: object) -> str:
         """Return the URL for a route, with the path prefix. Empty parameters are left out."""
-        return f"{self.request.scope.get('root_path', '')}{_with_query(path, query)}"
-
-    def link(self, path: str, /, **query: object) -> str:
-        """Return a path with its query and without the path prefix, as a value for `back`."""
-        return _with_query(path, query)
+        return f"{self.request.scope.get('root_path', '')}{with_query(path, query)}"
 
     def is_page(self, path: str) -> bool:
         return any(route.method == "GET" and route.path == path for route in self._routes)
@@ -170,8 +166,8 @@ class Visit:
         dropped = set(_SHOWN_ONCE).difference(self.route.keeps)
         query = {name: value for name, value in self.query.items() if name not in dropped}
         if not self.is_page(self.route.path):
-            return _with_query("/", changes)
-        return _with_query(self.route.path, query | changes)
+            return with_query("/", changes)
+        return with_query(self.route.path, query | changes)
 
     def here(self, /, **changes: object) -> str:
         """Return the URL of this page with some query parameters changed."""
@@ -183,7 +179,7 @@ class Visit:
         if not self.is_page(address.partition("?")[0]):
             address = default
         path, _, query = address.partition("?")
-        return _with_query(path, dict(parse_qsl(query)) | changes)
+        return with_query(path, dict(parse_qsl(query)) | changes)
 
     def sections(self) -> list[tuple[Section, str]]:
         """Return the entries of the navigation bar, each with its URL."""
@@ -315,6 +311,6 @@ class Visit:
         )
 
 
-def _with_query(path: str, query: Mapping[str, object]) -> str:
+def with_query(path: str, query: Mapping[str, object]) -> str:
     given = urlencode({name: value for name, value in query.items() if value})
     return f"{path}{'&' if '?' in path else '?'}{given}" if given else path
