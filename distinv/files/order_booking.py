@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import groupby
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
@@ -302,9 +302,9 @@ class OrderBooking:
         """Wait for a command, and send it again while its outcome is unknown."""
         for _ in range(ATTEMPTS_MAX - 1):
             with suppress(Unavailable, OutcomeUnknown):  # The idempotency key makes a retry safe.
-                return await self._backend.end(begun)
+                return cast(Accepted, await self._backend.end(begun))
             begun = await self._backend.begin(call, None)
-        return await self._backend.end(begun)
+        return cast(Accepted, await self._backend.end(begun))
 
     async def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
         job, rows = self._job, plan.sale

@@ -110,6 +110,7 @@ class OrderImport(Import):
         unclear: Verdict | None = None
         cancelled: dict[int, Status] = {}
         verdicts: dict[int, Verdict] = {}
+        known: dict[str, set[Role]] = {}
         for row in self.first_pass.emptied.get(reference, ()):
             order.emptied.append((statuses.peek(reference, row.status).role, row))
         for line, group in groupby(rows, lambda row: row.line):
@@ -119,8 +120,10 @@ class OrderImport(Import):
             if first.sku in self._problems[0] and (role == "charge" or self._is_label(first, rows)):
                 self.tally.ignore(line, _CHARGE)
                 continue
-            if role is None and cause.meaning == "cancelled" and self._is_cancelled(first, rows):
-                role = "void"
+            if role is None and cause.meaning == "cancelled" and not first.sale:
+                # Both readings of this negative line agree if its sale is cancelled too.
+                known = known or self._roles_by_sku(rows)
+                role = "void" if known.get(first.sku, known[""]) == {"cancelled"} else None
             if role is None or role == "charge":
                 self.ask(order, [line], status_question(cause))
                 continue
@@ -156,14 +159,14 @@ class OrderImport(Import):
                 order.occurred_us = order.occurred_us or min([at for at in times if at])
         return order
 
-    def _is_cancelled(self, negative: ImportRow, rows: Sequence[ImportRow]) -> bool:
-        """Return whether the sale to which a negative line could belong is itself cancelled."""
-        peek = self.first_pass.statuses.peek
-        roles = [
-            (row.sku, role) for row in rows if (role := peek(row.about.reference, row.status).role)
-        ]
-        own = {role for sku, role in roles if sku == negative.sku}
-        return not negative.sale and (own or {role for _, role in roles}) == {"cancelled"}
+    def _roles_by_sku(self, rows: Sequence[ImportRow]) -> dict[str, set[Role]]:
+        """Return the clear roles of each item's lines, and under "" those of all lines."""
+        found: dict[str, set[Role]] = {"": set()}
+        for row in rows:
+            if role := self.first_pass.statuses.peek(row.about.reference, row.status).role:
+                for sku in (row.sku, ""):
+                    found.setdefault(sku, set()).add(role)
+        return found
 
     def _is_returned_sale(self, row: ImportRow, verdict: Verdict) -> bool:
         """Return whether a line that the user calls a return is the sale itself."""
