@@ -123,22 +123,7 @@ class Engine:
         self._log_throttle = Throttle(timing.notice_us, 1)
         """Rate limit for log messages; one datagram can hold thousands of invalid messages."""
 
-        group_bytes = 0 if group is None else endpoint.unordered_bytes - WRAPPING_BYTES
-        self.multicaster = Multicaster(
-            multicast(
-                MulticastContext(self_id, plugin_random(random), timing, limits, group_bytes)
-            ),
-            name=settings.multicast_label,
-            endpoint=endpoint,
-            group=group,
-            group_bytes=group_bytes,
-            timing=timing,
-            limits=limits,
-            deliver=lambda source, append, now: self._step(events.Received(source, append), now),
-            on_failed=self._on_multicast_failed,
-            on_ended=lambda peer, now: self._step(events.MulticastEnded(peer), now),
-            log=self._lines.append,
-        )
+        self.multicaster = self._make_multicaster(multicast, group, settings, config, random)
         startup = Startup(
             self_id=self_id,
             server_name=settings.server_name,
@@ -176,7 +161,7 @@ class Engine:
             machine, check_command, limits, self._jobs, permissions
         )
         self._older_clients = OlderClients(endpoint.protocol_of)
-        self._watchers = watchers = Watchers(timing, limits)
+        self._watchers = Watchers(timing, limits)
         self._maintenance = Maintenance(
             context, lambda: make_snapshot(self.machine), snapshot_sink, self.servers
         )
@@ -191,9 +176,39 @@ class Engine:
         )
         self._admin = control.admin
         control.snapshot_problem = self._maintenance.snapshot_problem
+        self._connect_components()
+        self.plugins.follow(machine.plugins, now)
 
+    def _make_multicaster(
+        self,
+        multicast: MulticastFactory,
+        group: Address | None,
+        settings: Settings,
+        config: Config,
+        random: Random,
+    ) -> Multicaster:
+        endpoint, timing, limits = self.endpoint, config.timing, config.limits
+        group_bytes = 0 if group is None else endpoint.unordered_bytes - WRAPPING_BYTES
+        context = MulticastContext(self.self_id, plugin_random(random), timing, limits, group_bytes)
+        return Multicaster(
+            multicast(context),
+            name=settings.multicast_label,
+            endpoint=endpoint,
+            group=group,
+            group_bytes=group_bytes,
+            timing=timing,
+            limits=limits,
+            deliver=lambda source, append, now: self._step(events.Received(source, append), now),
+            on_failed=self._on_multicast_failed,
+            on_ended=lambda peer, now: self._step(events.MulticastEnded(peer), now),
+            log=self._lines.append,
+        )
+
+    def _connect_components(self) -> None:
+        """Build the dispatchers, which pass entries, messages and effects to the components."""
+        context, client_handler, control = self._context, self.client_handler, self.control
         self.applier = Applier(
-            context, client_handler, control, self._maintenance, watchers, machine
+            context, client_handler, control, self._maintenance, self._watchers, self.machine
         )
         self._router = Router(
             context,
@@ -202,7 +217,7 @@ class Engine:
             self.peers,
             self.multicaster,
             self._maintenance,
-            watchers,
+            self._watchers,
             self.leaving,
             self.applier,
         )
@@ -221,7 +236,6 @@ class Engine:
         self._handlers = self._effects.handlers()
         self.log_requests = self._effects.log_requests
         """Requests to the shared log, which the driver collects at the end of each turn."""
-        self.plugins.follow(machine.plugins, now)
 
     # --- events -------------------------------------------------------------------------------
 
