@@ -16,7 +16,7 @@ from distinv.testing.conformance.election_harness import (
     TIMING,
     ElectionHarness,
 )
-from distinv.testing.conformance.suite import Suite, growth_of, noise, record_impure_calls
+from distinv.testing.conformance.suite import DeterministicSuite, check_growth, noise
 from distinv.testing.simulator.simulation import simulate
 
 TIMEOUT_US = 10 * SECOND
@@ -37,7 +37,7 @@ STATE_GROWTH_BYTES_MAX = 20_000
 SEEDS = 10
 
 
-class ElectionSuite(Suite):
+class ElectionSuite(DeterministicSuite):
     """Conformance tests for an election plugin.
 
     A faulty election can delay a cluster but cannot make it unsafe, so most tests are about
@@ -59,26 +59,6 @@ class ElectionSuite(Suite):
                 election slower.
         """
         return cls._of(factory=staticmethod(factory), agrees=agrees)
-
-    # --- determinism --------------------------------------------------------------------------
-
-    def test_the_same_calls_give_the_same_actions(self) -> None:
-        """The plugin is deterministic, so that a seed reproduces a simulator run."""
-        first, second = (self._run_with_faults(seed=3).lines for _ in range(2))
-        for one, other in zip(first, second, strict=False):
-            assert one == other, f"two runs with the same seed differ:\n{one}\n{other}"
-        assert len(first) == len(second), "two runs with the same seed differ in length"
-
-    def test_it_has_no_clock_no_chance_of_its_own_and_no_io(self) -> None:
-        """The plugin uses no clock, I/O or randomness of its own.
-
-        The core calls it between datagrams, so a blocking call would stall the server. The time is
-        passed as an argument, and random numbers must come from `ElectionContext.random`.
-        """
-        self._run_with_faults(seed=4)  # Warm up imports and caches.
-        with record_impure_calls() as calls:
-            self._run_with_faults(seed=4)
-        assert calls == [], f"the plugin must not call {', '.join(calls)}"
 
     # --- nominations --------------------------------------------------------------------------
 
@@ -325,24 +305,11 @@ class ElectionSuite(Suite):
 
     def test_garbage_is_not_remembered(self) -> None:
         """Malformed messages do not make memory grow, because a server runs for months."""
-        random = Random(12)
         net = ElectionHarness(self.factory, 3)
         election = net.machines[NodeId(2)]
         list(election.on_suspect(None, 0))
-        real = self._bodies()
-
-        def feed(number: int) -> None:
-            body = random.randbytes(random.randrange(60))
-            if real and number % 2:
-                body = real[number // 2 % len(real)] + random.randbytes(number % 3)
-            try:
-                list(election.on_message(NodeId(1 if number % 4 else 3), body, number))
-            except Exception:
-                pass  # Exceptions are covered by another test.
-
-        grown = growth_of(election, feed)
-        assert grown <= STATE_GROWTH_BYTES_MAX, (
-            f"the plugin's state grew by {grown} bytes over 3,000 messages"
+        check_growth(
+            election, self._bodies(), now=0, noise_bytes=60, growth_bytes_max=STATE_GROWTH_BYTES_MAX
         )
 
     def test_a_message_does_not_start_a_storm(self) -> None:

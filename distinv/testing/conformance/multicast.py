@@ -11,7 +11,7 @@ from distinv.config import SECOND
 from distinv.entry import NodeId
 from distinv.multicast.api import MulticastFactory
 from distinv.testing.conformance.multicast_harness import MulticastHarness
-from distinv.testing.conformance.suite import Suite, growth_of, noise, record_impure_calls
+from distinv.testing.conformance.suite import DeterministicSuite, check_growth, noise
 from distinv.testing.simulator.simulation import simulate
 
 TIMEOUT_US = 5 * SECOND
@@ -25,7 +25,7 @@ The limit leaves room for the plugin's repair buffers.
 SEEDS = 10
 
 
-class MulticastSuite(Suite):
+class MulticastSuite(DeterministicSuite):
     """Conformance tests for a multicast plugin.
 
     The core verifies every delivered message, so a faulty multicast can delay a cluster but cannot
@@ -126,24 +126,7 @@ class MulticastSuite(Suite):
         net.check()
         net.check_complete()
 
-    # --- determinism --------------------------------------------------------------------------
-
-    def test_the_same_calls_give_the_same_actions(self) -> None:
-        """The plugin is deterministic, so that a seed reproduces a simulator run."""
-        first, second = (self._run_with_faults(seed=3).lines for _ in range(2))
-        for one, other in zip(first, second, strict=False):
-            assert one == other, f"two runs with the same seed differ:\n{one}\n{other}"
-        assert len(first) == len(second), "two runs with the same seed differ in length"
-
-    def test_it_has_no_clock_no_chance_of_its_own_and_no_io(self) -> None:
-        """The plugin uses no clock, I/O or randomness of its own.
-
-        The server calls it between datagrams, so a blocking call would stall the server.
-        """
-        self._run_with_faults(seed=4)  # Warm up imports and caches.
-        with record_impure_calls() as calls:
-            self._run_with_faults(seed=4)
-        assert calls == [], f"the plugin must not call {', '.join(calls)}"
+    # --- deadlines ----------------------------------------------------------------------------
 
     def test_after_a_deadline_comes_a_later_one(self) -> None:
         """After `on_deadline()`, the next deadline is in the future, even if the call was late.
@@ -180,24 +163,12 @@ class MulticastSuite(Suite):
 
     def test_garbage_is_not_remembered_without_bound(self) -> None:
         """Malformed messages use only bounded memory, because a server runs for months."""
-        random = Random(12)
         net = MulticastHarness(self.factory, 3)
         net.send_many(5)
         net.run(TIMEOUT_US)
         multicast, real = net.machines[NodeId(2)], net.bodies()
-
-        def feed(number: int) -> None:
-            body = random.randbytes(random.randrange(300))
-            if real and number % 2:
-                body = real[number // 2 % len(real)] + random.randbytes(number % 3)
-            try:
-                list(multicast.on_message(NodeId(1 if number % 4 else 3), body, net.now + number))
-            except Exception:
-                pass  # Exceptions are covered by another test.
-
-        grown = growth_of(multicast, feed)
-        assert grown <= STATE_GROWTH_BYTES_MAX, (
-            f"the plugin's state grew by {grown} bytes over 3,000 messages"
+        check_growth(
+            multicast, real, now=net.now, noise_bytes=300, growth_bytes_max=STATE_GROWTH_BYTES_MAX
         )
 
     # --- whole clusters -----------------------------------------------------------------------

@@ -6,11 +6,16 @@ import builtins
 import gc
 import random as random_module
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from random import Random, SystemRandom
 from types import BuiltinFunctionType, FrameType, FunctionType, ModuleType
 from typing import Any, Self
+
+from distinv.election.api import Election
+from distinv.entry import NodeId
+from distinv.multicast.api import Multicast
+from distinv.testing.conformance.harness import Harness
 
 NOISE_BYTES = (0, 1, 2, 7, 64, 1_000, 10_000)
 """Lengths of the garbage messages, in bytes."""
@@ -31,6 +36,32 @@ class Suite:
     def _of(cls, **settings: Any) -> type[Self]:
         made: type[Self] = type(cls.__name__, (cls,), {"__doc__": cls.__doc__, **settings})
         return made
+
+
+class DeterministicSuite(Suite):
+    """The tests for every plugin that runs inside the engine, and so must be deterministic."""
+
+    def _run_with_faults(self, *, seed: int) -> Harness[Any, Any]:
+        """Run the plugin through a scenario with faults."""
+        raise NotImplementedError
+
+    def test_the_same_calls_give_the_same_actions(self) -> None:
+        """The plugin is deterministic, so that a seed reproduces a simulator run."""
+        first, second = (self._run_with_faults(seed=3).lines for _ in range(2))
+        for one, other in zip(first, second, strict=False):
+            assert one == other, f"two runs with the same seed differ:\n{one}\n{other}"
+        assert len(first) == len(second), "two runs with the same seed differ in length"
+
+    def test_it_has_no_clock_no_chance_of_its_own_and_no_io(self) -> None:
+        """The plugin uses no clock, I/O or randomness of its own.
+
+        The server calls it between datagrams, so a blocking call would stall the server. The time
+        is passed as an argument, and random numbers must come from the context's `random`.
+        """
+        self._run_with_faults(seed=4)  # Warm up imports and caches.
+        with record_impure_calls() as calls:
+            self._run_with_faults(seed=4)
+        assert calls == [], f"the plugin must not call {', '.join(calls)}"
 
 
 @contextmanager
@@ -117,16 +148,31 @@ def noise(random: Random, real: list[bytes]) -> Iterator[bytes]:
             yield body * 50
 
 
-def growth_of(
-    holder: object, feed: Callable[[int], None], *, first: int = 300, more: int = 3_000
-) -> int:
-    """Return the growth of `holder` in bytes over `more` calls of `feed`.
+def check_growth(
+    plugin: Election | Multicast,
+    real: Sequence[bytes],
+    *,
+    now: int,
+    noise_bytes: int,
+    growth_bytes_max: int,
+) -> None:
+    """Assert that 3,000 malformed messages, after 300 to warm up, hardly enlarge the plugin.
 
-    The measurement starts after `first` warm-up calls.
+    Half of the messages are random bytes, and the others are `real` messages with bytes appended.
     """
-    for number in range(first):
-        feed(number)
-    before = size_of(holder)
-    for number in range(first, first + more):
-        feed(number)
-    return size_of(holder) - before
+    random = Random(12)
+
+    def feed(numbers: range) -> int:
+        for number in numbers:
+            body = random.randbytes(random.randrange(noise_bytes))
+            if real and number % 2:
+                body = real[number // 2 % len(real)] + random.randbytes(number % 3)
+            with suppress(Exception):  # Exceptions are covered by another test.
+                list(plugin.on_message(NodeId(1 if number % 4 else 3), body, now + number))
+        return size_of(plugin)
+
+    before = feed(range(300))
+    grown = feed(range(300, 3_300)) - before
+    assert grown <= growth_bytes_max, (
+        f"the plugin's state grew by {grown} bytes over 3,000 messages"
+    )
