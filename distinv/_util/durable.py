@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import sys
+from pathlib import Path
 
 if sys.platform != "win32":
     import fcntl
@@ -21,6 +22,15 @@ def sync_descriptor(descriptor: int, *, data_only: bool = False) -> None:
     if not _flush_drive(descriptor):
         sync = getattr(os, "fdatasync", os.fsync) if data_only else os.fsync
         sync(descriptor)
+
+
+def sync_path(path: Path, flags: int = 0) -> None:
+    """Open a file or directory with these additional flags, and sync it. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | flags)
+    try:
+        sync_descriptor(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _flush_drive(descriptor: int) -> bool:

@@ -9,7 +9,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from distinv._util.durable import sync_descriptor
+from distinv._util.durable import sync_descriptor, sync_path
 
 _ZEROS = bytes(64 << 10)
 """Linux caches a file in units as large as its writes, and a large unit slows down each sync."""
@@ -68,11 +68,7 @@ class Files:
 
     def sync_directory(self, path: Path) -> None:
         """Make a directory's entries durable."""
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            sync_descriptor(descriptor)
-        finally:
-            os.close(descriptor)
+        sync_path(path)
 
     def read_durable(self, path: Path) -> bytes:
         """Read a whole file from the disk rather than from the page cache.

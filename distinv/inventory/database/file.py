@@ -16,7 +16,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from threading import Lock
 
-from distinv._util.durable import sync_descriptor
+from distinv._util.durable import sync_descriptor, sync_path
 from distinv._util.platforms import require_posix
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
@@ -285,11 +285,7 @@ def sync_file(path: Path) -> None:
 
     SQLite must not have the file open, because this function would release SQLite's locks.
     """
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        sync_descriptor(descriptor)
-    finally:
-        os.close(descriptor)
+    sync_path(path)
 
 
 def start_writeback(descriptor: int, offset: int, size: int) -> None:
@@ -304,8 +300,4 @@ def start_writeback(descriptor: int, offset: int, size: int) -> None:
 
 def sync_directory(path: Path) -> None:
     """Sync a directory's entries to disk. Raises OSError."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        sync_descriptor(descriptor)
-    finally:
-        os.close(descriptor)
+    sync_path(path, os.O_DIRECTORY)
