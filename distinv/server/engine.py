@@ -470,14 +470,6 @@ class Engine:
         return cast("Node", self.node)
 
     @property
-    def uses_group(self) -> bool:
-        """Whether the multicast strategy uses a group that receivers must join.
-
-        A switch can change this while the server runs.
-        """
-        return self.multicaster.uses_group
-
-    @property
     def cluster_id(self) -> int:
         """The cluster id, or 0 until this server has bootstrapped or joined a cluster."""
         return self.endpoint.cluster_id

@@ -52,7 +52,6 @@ class Peers:
         dissolved clusters that this server belonged to.
         """
         timing, limits = context.timing, context.limits
-        self._node = context.node
         self._endpoint = context.endpoint
         self._step = context.step
         self.dissolving = Dissolving(context, remembered)

@@ -106,7 +106,8 @@ def test_switch_changes_only_the_named_kind_on_every_server() -> None:
         switch(cluster, names)
         sell(cluster)
         assert in_use(cluster) == [used] * 4
-        assert {server.engine.uses_group for server in cluster.servers} == {"group" in used}
+        uses_group = {server.engine.multicaster.uses_group for server in cluster.servers}
+        assert uses_group == {"group" in used}
         assert cluster.leader.engine.consensus.election_adapter.label == used.partition("/")[0]
     for server in cluster.servers:
         assert len(server.logged("it overrides this server's --election bully")) == 1

@@ -56,7 +56,6 @@ class Links(Fuzz):
         self._seal: Seal = KeySeal(bytes(32)) if seed % 2 else PlainSeal()
         self.now = 1
         self._fed = 0
-        self._delivered = 0
         self._victim = self._endpoint(1)
         self._hostile = self._endpoint(2)
         self._handshake()

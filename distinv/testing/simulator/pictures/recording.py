@@ -89,10 +89,6 @@ class Recording:
         self.world, world.recording = world, self
         self._servers = servers
 
-    def name_of(self, node: int) -> str:
-        """Return the name of the server that has or had this id."""
-        return self.names.get(self.owners.get(node, ""), "an unknown server")
-
     # --- callbacks from the world -------------------------------------------------------------
 
     def sent(self, at_us: int, source: str, target: str, data: bytes) -> None:
