@@ -61,6 +61,7 @@ def test_every_column_has_a_german_name_of_its_own():
 def test_german_cause_repeats_the_quoted_values():
     text = "the item's code 'MUGG' does not exist; did you mean \"Ann's\" or 'MUGG'?"
     assert "Betrifft: „MUGG“, „Ann&#39;s“ Einzel" in german("cause", Question("create", "", text))
+    assert "Betrifft: „MUGG“ Einzel" in german("cause", Question("status", "Ann's", text))
 
 
 def test_german_answers_depend_on_the_options_and_the_kind():

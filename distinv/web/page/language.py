@@ -41,10 +41,10 @@ class Language:
     def __call__(self, text: str, /, **values: object) -> str:
         return self.texts.get(text, text).format(**values)
 
-    def quoted_in(self, message: str) -> str:
-        """List the first names and values that an English message quotes."""
+    def quoted_in(self, message: str, besides: str | None) -> str:
+        """List the first names and values that an English message quotes, except one."""
         names = dict.fromkeys(found[2] for found in _QUOTED.finditer(message))
-        return ", ".join([self("“{name}”", name=name) for name in names][:8])
+        return ", ".join([self("“{name}”", name=name) for name in names if name != besides][:8])
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
         """Format a quantity in the item's unit."""
