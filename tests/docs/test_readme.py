@@ -97,7 +97,7 @@ def test_readme_example_prints_the_documented_output(
     blocks(README)[0].execute()
     first, second = capsys.readouterr().out.splitlines()
     assert first == "3 94"
-    assert second.startswith("4 (Shortage(")
+    assert second.startswith("(Shortage(")
     assert "requested=95, available=94" in second
 
 
