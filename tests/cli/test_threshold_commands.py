@@ -32,7 +32,7 @@ def test_low_stock_lists_items_at_their_reorder_point(shop: CommandLine) -> None
         ("none", 2, "not SKU=QUANTITY"),
         ("a=soon", 2, "'soon' for a is not a whole number"),
         ("a=-1", 2, "-1"),
-        ("=none", 2, "A sku is text"),
+        ("=none", 2, "A SKU must be a string"),
         ("never-seen=none", 1, "There is no item 'never-seen'"),
     ],
 )

@@ -71,7 +71,7 @@ def test_small_command_that_affects_too_many_lines_is_rejected() -> None:
         store.execute([calls.put_item(sku) for sku in skus])
         store.receive(dict.fromkeys(skus, 1))
         held = store.reserve(dict.fromkeys(skus, 1))
-        with pytest.raises(TooManyLines, match="make several of it"):
+        with pytest.raises(TooManyLines, match="Split it into several commands"):
             store.execute([calls.extend(held)] * 10)
         assert store.get_reservation(held) == held
         store.execute([calls.extend(held), calls.put_location("back")])
@@ -85,7 +85,7 @@ def test_stocktake_releases_a_bounded_number_of_reservations() -> None:
         reservations = [store.reserve({"A": 1}) for _ in range(9)]
         count = store.open_count()
         store.record_count(count, {"A": 0})
-        with pytest.raises(TooManyLines, match="9 lines of reservations"):
+        with pytest.raises(TooManyLines, match=r"reservation lines \(9\)"):
             store.apply_count(count, on_shortage="release_held")
         store.release(reservations[0])
         assert len(store.apply_count(count, on_shortage="release_held").reservations) == 8
@@ -142,7 +142,7 @@ def test_apply_count_rejects_lines_counted_in_another_scale(shop: CheckedStore) 
     count = shop.open_count()
     shop.record_count(count, {"C": 5})
     shop.put_item("C", unit="kg", scale=3)
-    with pytest.raises(StaleVersion, match="another scale"):
+    with pytest.raises(StaleVersion, match="has changed since it was counted"):
         shop.apply_count(count)
     shop.record_count(count, {"C": 5_000})
     assert shop.apply_count(count).levels[0].on_hand == 5_000

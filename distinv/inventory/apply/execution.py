@@ -30,6 +30,7 @@ from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.declarations import require_all
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import KeyUse, Kind, replayed_outcome, with_subjects
+from distinv.inventory.protocol.original_messages import with_original_message
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     CodedRejection,
@@ -38,7 +39,6 @@ from distinv.inventory.protocol.outcomes import (
     OriginalSeq,
     ReservationRow,
     TextRejection,
-    with_message,
 )
 from distinv.inventory.protocol.rejections import Reason, Value, code_of, reason_of
 from distinv.inventory.state.keys import KeyTable
@@ -268,4 +268,4 @@ class Execution:
         if self.protocol < ORDERS_SINCE:
             detail = in_protocol_2(detail)  # Sessions store the encoded rejection.
         rejection = CodedRejection(self.seq, self.time_us, code, reason, values, detail, operation)
-        return rejection if self.protocol >= 2 else with_message(rejection)
+        return rejection if self.protocol >= 2 else with_original_message(rejection)

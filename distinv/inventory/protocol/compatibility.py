@@ -20,6 +20,7 @@ from distinv.errors import StorageError, VersionMismatch
 from distinv.inventory.protocol import history, outcomes, queries
 from distinv.inventory.protocol.commands import NO_METADATA, Metadata
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES, Effect, Kind
+from distinv.inventory.protocol.original_messages import with_original_message
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     CountState,
@@ -159,7 +160,7 @@ def outcome_for_protocol_2(data: bytes) -> bytes:
 
     A rejection is sent with its message, because the client may not know its reason code.
     """
-    return data and _encode(in_protocol_2(outcomes.decode_outcome(data)))
+    return data and _encode(in_protocol_2(outcomes.decode_outcome(data, with_original_message)))
 
 
 def query_result_for_protocol_2(data: bytes) -> bytes:

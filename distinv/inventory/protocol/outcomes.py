@@ -6,6 +6,7 @@ reservation has the same form everywhere. All structs are encoded as MessagePack
 
 # Do not add `from __future__ import annotations`: msgspec would have to compile every annotation on
 # each import.
+from collections.abc import Callable
 from enum import IntEnum
 from typing import TypeAlias
 
@@ -268,16 +269,21 @@ def decode_recorded(data: bytes) -> Recorded:
     return outcome
 
 
-def decode_outcome(data: bytes) -> Outcome:
+def decode_outcome(
+    data: bytes, add_message: Callable[[CodedRejection], TextRejection] | None = None
+) -> Outcome:
     """Decode a server's reply, which may come from a later release.
 
-    Fills in the message of a rejection. Raises InvalidRequest if the reply is not an outcome.
+    Fills in the message of a rejection with `add_message`, or else with `with_message`. Raises
+    InvalidRequest if the reply is not an outcome.
     """
     try:
         outcome: Recorded = decode_tolerantly(_decoder, data)
     except ValueError:
         raise InvalidRequest("The server's reply is not a valid outcome.") from None
-    return with_message(outcome) if isinstance(outcome, CodedRejection) else outcome
+    if isinstance(outcome, CodedRejection):
+        return (add_message or with_message)(outcome)
+    return outcome
 
 
 def with_message(rejection: CodedRejection) -> TextRejection:

@@ -151,15 +151,18 @@ class Reason(IntEnum):
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
-_TEXT = " is text of at most {} characters, not {}."
-_NUMBER = " is named by its number, an int from 1 on, not {}."
+_TEXT = " must be a string of at most {} characters, not {}."
+_NUMBER = " must be an int of at least 1, not {}."
 
 _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
     Reason.TOO_FEW: (InsufficientStock, f"{_SHORT}."),
     Reason.SEVERAL_TOO_FEW: (InsufficientStock, f"{_SHORT}, and {{}} more."),
     Reason.BELOW_COMMITTED: (CountBelowCommitted, f"{_SHORT}."),
     Reason.SEVERAL_BELOW_COMMITTED: (CountBelowCommitted, f"{_SHORT}, and {{}} more."),
-    Reason.NOT_SELLABLE: (InvalidLocation, "Nothing is sold from {!r}."),
+    Reason.NOT_SELLABLE: (
+        InvalidLocation,
+        "The location {!r} is not sellable. Transfer the goods to a sellable location first.",
+    ),
     Reason.LEVEL_OVERFLOW: (InvalidQuantity, "{!r} at {!r} would exceed 63 bits."),
     Reason.DISCONTINUED: (ItemDiscontinued, "{!r} is discontinued."),
     Reason.NO_ITEM: (UnknownItem, "There is no item {!r}."),
@@ -174,12 +177,12 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
     Reason.ITEM_VERSION: (StaleVersion, "{!r} has version {}, not {}."),
     Reason.UNIT_IS_FIXED: (
         ItemNotEmpty,
-        "The unit and scale of {!r} are fixed while there is stock.",
+        "The unit and scale of {!r} cannot change while it has stock.",
     ),
     Reason.ITEM_HAS_STOCK: (ItemNotEmpty, "There is still stock of {!r}."),
     Reason.LOCATION_HAS_STOCK: (ItemNotEmpty, "There is still stock at {!r}."),
-    Reason.LOCATIONS_FULL: (InvalidLocation, "There are {} locations already."),
-    Reason.DEFAULT_LOCATION: (InvalidLocation, "The location {!r} stays."),
+    Reason.LOCATIONS_FULL: (InvalidLocation, "The limit of {} locations has been reached."),
+    Reason.DEFAULT_LOCATION: (InvalidLocation, "The default location {!r} cannot be deleted."),
     Reason.NOT_ACCEPTED: (NotFound, "No command was accepted at seq {}."),
     Reason.ALREADY_REVERSED: (AlreadyExists, "Seq {} was reversed at seq {}."),
     Reason.MOVED_NOTHING: (InvalidRequest, "Seq {} moved no stock."),
@@ -198,75 +201,69 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
     ),
     Reason.SCALE_CHANGED: (
         StaleVersion,
-        "{!r} had another scale when it was counted: count it again.",
+        "The scale of {!r} has changed since it was counted; count it again.",
     ),
     Reason.RELEASES_TOO_MUCH: (
         TooManyLines,
-        "{} lines of reservations would be released: release some before.",
+        "The stocktake would release too many reservation lines ({}). Release some of them first.",
     ),
     Reason.NO_COUNT: (UnknownCount, "There is no stocktake {}."),
     Reason.COUNT_APPLIED: (AlreadyExists, "Stocktake {} was applied at seq {}."),
     Reason.COUNT_DISCARDED: (AlreadyExists, "Stocktake {} was discarded at seq {}."),
     Reason.TOO_MUCH_WORK: (
         TooManyLines,
-        "The command does more than one may: make several of it.",
+        "The command changes too much at once. Split it into several commands.",
     ),
-    Reason.KEYS_FULL: (TooManyKeys, "{} keys are remembered already."),
+    Reason.KEYS_FULL: (TooManyKeys, "The limit of {} idempotency keys has been reached."),
     Reason.KEY_REUSED: (
         IdempotencyKeyReused,
-        "The key {!r} was used for something else at seq {}.",
+        "The idempotency key {!r} was used for a different command at seq {}.",
     ),
     Reason.NO_COMMAND: (InvalidRequest, "The bytes are not a command."),
     Reason.TOO_LONG: (TooManyLines, "A command has at most {} bytes."),
-    Reason.NO_OPERATION: (InvalidRequest, "A command has at least one operation."),
-    Reason.NO_LINE: (InvalidRequest, "A command has at least one line."),
+    Reason.NO_OPERATION: (InvalidRequest, "A command needs at least one operation."),
+    Reason.NO_LINE: (InvalidRequest, "A command needs at least one line."),
     Reason.TOO_MANY_LINES: (TooManyLines, "A command has at most {} lines, not {}."),
     Reason.KEY_TEXT: (InvalidRequest, f"An idempotency key{_TEXT}"),
     Reason.KEY_OF_SESSION: (
         InvalidRequest,
-        "An idempotency key may not look like a session's key.",
+        "An idempotency key must not have the form s<16 hex digits>:<number>, which is reserved.",
     ),
     Reason.REASON_TEXT: (InvalidRequest, f"A reason{_TEXT}"),
     Reason.REFERENCE_TEXT: (InvalidRequest, f"A reference{_TEXT}"),
     Reason.NOTE_TEXT: (InvalidRequest, f"A note{_TEXT}"),
     Reason.OCCURRED_AT: (InvalidRequest, "occurred_at is out of range."),
-    Reason.SKU: (InvalidSku, "A sku is text of 1 to {} characters, not {}."),
-    Reason.LOCATION: (InvalidLocation, "A location is text of 1 to {} characters, not {}."),
-    Reason.QUANTITY: (InvalidQuantity, "A quantity is an int from 1 to {}, not {}."),
+    Reason.SKU: (InvalidSku, "A SKU must be a string of 1 to {} characters, not {}."),
+    Reason.LOCATION: (
+        InvalidLocation,
+        "A location must be a string of 1 to {} characters, not {}.",
+    ),
+    Reason.QUANTITY: (InvalidQuantity, "A quantity must be an int from 1 to {}, not {}."),
     Reason.DELTA: (
         InvalidQuantity,
-        "A delta is an int other than 0, at most {} up or down, not {}.",
+        "A delta must be a nonzero int of at most {} in either direction, not {}.",
     ),
-    Reason.LEVEL: (InvalidQuantity, "A level is an int from 0 to 2**63 - 1, not {}."),
-    Reason.VERSION: (InvalidRequest, "A version is an int of 0 or more, not {}."),
+    Reason.LEVEL: (InvalidQuantity, "A stock level must be an int from 0 to 2**63 - 1, not {}."),
+    Reason.VERSION: (InvalidRequest, "A version must be an int of 0 or more, not {}."),
     Reason.CONDITIONS: (
         InvalidRequest,
         "Give exactly one of if_version, if_on_hand and force=True.",
     ),
     Reason.SAME_LOCATION: (InvalidLocation, "A transfer needs two different locations."),
-    Reason.TRANSFER_LINE: (
-        InvalidLocation,
-        "The lines of a transfer name no location of their own.",
-    ),
-    Reason.COUNT_LINE: (
-        InvalidLocation,
-        "The lines of a stocktake name no location of their own.",
-    ),
+    Reason.TRANSFER_LINE: (InvalidLocation, "The lines of a transfer must not specify a location."),
+    Reason.COUNT_LINE: (InvalidLocation, "The lines of a stocktake must not specify a location."),
     Reason.NAME_TEXT: (InvalidRequest, f"A name{_TEXT}"),
     Reason.UNIT_TEXT: (InvalidRequest, f"A unit{_TEXT}"),
-    Reason.NO_UNIT: (InvalidRequest, "A unit has a name, such as each or kg."),
-    Reason.SCALE: (InvalidQuantity, "A scale is an int from 0 to {}."),
+    Reason.NO_UNIT: (InvalidRequest, "A unit must not be empty. Use a name such as each or kg."),
+    Reason.SCALE: (InvalidQuantity, "A scale must be an int from 0 to {}."),
     Reason.ATTRIBUTE_NAME: (InvalidRequest, f"An attribute's name{_TEXT}"),
     Reason.ATTRIBUTE_TEXT: (InvalidRequest, f"An attribute{_TEXT}"),
     Reason.ATTRIBUTE_RANGE: (InvalidRequest, "An attribute is out of range."),
     Reason.ATTRIBUTES_LONG: (InvalidRequest, "An item's attributes have at most {} bytes."),
-    Reason.TTL: (
-        InvalidRequest,
-        "A reservation is held for more than 0 and at most {} seconds.",
-    ),
-    Reason.RESERVATION_NUMBER: (InvalidRequest, f"A reservation{_NUMBER}"),
-    Reason.COUNT_NUMBER: (InvalidRequest, f"A stocktake{_NUMBER}"),
-    Reason.SEQ_NUMBER: (InvalidRequest, f"What is reversed{_NUMBER}"),
+    Reason.TTL: (InvalidRequest, "A reservation's ttl must be more than 0 and at most {} seconds."),
+    Reason.RESERVATION_NUMBER: (InvalidRequest, f"A reservation id{_NUMBER}"),
+    Reason.COUNT_NUMBER: (InvalidRequest, f"A stocktake id{_NUMBER}"),
+    Reason.SEQ_NUMBER: (InvalidRequest, f"The seq to reverse{_NUMBER}"),
     Reason.UNIT_CHANGED: (
         StaleVersion,
         "The unit of {!r} has changed since it was counted; count it again.",
@@ -356,8 +353,7 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
 }
 """Error class and message template for each reason.
 
-Do not change the templates of reasons 1 to 70 while protocol 1 is supported. That protocol stores
-the formatted messages in the replicated state, so they must be identical on every server.
+Before you reword one of the reasons 1 to 70, copy its template to `original_messages`.
 """
 
 
