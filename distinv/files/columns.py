@@ -14,10 +14,10 @@ from distinv.files.headings import (
     LOTS,
     NO_LOCATION,
     OTHER_COLUMNS,
+    heading_of,
     matches,
     without_unit,
 )
-from distinv.files.headings import heading_of as heading_of
 from distinv.files.places import existing_place
 from distinv.files.questions import answer, asking
 from distinv.files.statuses import meaning_of_flag

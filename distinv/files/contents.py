@@ -92,6 +92,11 @@ class Contents:
     """The values that are names of existing locations."""
     numbers: Numbers = Factory(Numbers)
 
+    @property
+    def filled(self) -> int:
+        """Number of rows with a value. If there are too many values, only numbers count."""
+        return self.numbers.rows if self.values is None else self.values.total()
+
     def add(self, texts: Sequence[str], chunk: Chunk, locations: frozenset[str]) -> None:
         """Add the column's cells in the rows of `chunk`."""
         if locations:

@@ -46,7 +46,6 @@ from distinv.model import MAIN, Question, StatusMeaning
 FORMATS = ("csv", "json", "jsonl", "xlsx")
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
-_DIRECTION_ROWS = 200
 _DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ ?1)?")
 
 
@@ -138,23 +137,28 @@ def _with_nested_stock(source: Rows, options: ReadingOptions) -> Rows:
 
 
 def _find_direction(table: Table) -> None:
-    """Read a column such as `Type` as the direction if it starts with known words for both ways.
-
-    The import asks about any unknown word further down.
-    """
+    """Read a column such as `Type` as the direction if all its words are known, for both ways."""
     columns = table.columns
     kinds = [at for at in columns.unused if topic_of(table.headings[at]) == "kind"]
     if "direction" in columns.cells or "subtract" in columns.cells or not kinds:
         return
-    rows = [row.cells for row in islice(table.cell_rows(), _DIRECTION_ROWS)]
-    found = [
-        at for at in kinds if {direction_of(r[at]) for r in rows if at < len(r)} == {"in", "out"}
-    ]
+    found = [at for at in kinds if _has_directions(table, at)]
     if len(found) == 1:
         unused = tuple([at for at in columns.unused if at not in found])
         table.columns = evolve(
             columns, cells={**columns.cells, "direction": (*found,)}, unused=unused
         )
+
+
+def _has_directions(table: Table, at: int) -> bool:
+    directions = {"": "", table.headings[at]: ""}  # The headings may be repeated.
+    for row in table.cell_rows():
+        word = str(row.cells[at]) if at < len(row.cells) else ""
+        if word not in directions:
+            if (direction := direction_of(word)) is None:
+                return False
+            directions[word] = direction
+    return {"in", "out"} <= {*directions.values()}
 
 
 _JSON = re.compile(r"\s*(\[\s*)?\{\s*\"|\s*\[\s*\]")

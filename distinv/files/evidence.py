@@ -50,7 +50,7 @@ _NOT_SOLD = ("skip", "cancelled", "returned", "refunded", "return", "refund")
 _TEXTS = ("reason", "note")
 _CERTAIN = ("sold", "cancelled", "returned", "refunded")
 _DATE_OR_ID = re.compile(r"\d{1,4}[-./]\d\d?[-./]\d|\S*\d{5}")
-_NO_WORD = re.compile(r"[\d@]")
+_NO_WORD = re.compile(r"[\d@]|://|www\.")
 _CODE = re.compile(r"[^\W\d_]{1,12}[-_ ]?\d{0,3}")
 _NEGATION = re.compile(r"(no[nt]?|do ?n['’o]?t|nicht|keine?|ohne|sans|sin|niet)\b")
 _PAYMENT = re.compile(r"pay|zahl|paie|pag[oa]|betaal")
@@ -293,8 +293,12 @@ class Evidence:
             known = [word for word in known if number_of(word) is None]
         if not known and contents.topic in ("", "place") and not self._has_locations:
             known = self._similar_to_locations(words)
+        are_codes = all(map(_CODE.fullmatch, words))
         is_named = contents.topic == "place" or (
-            ends_in_place(label) and not contents.numbers.rows and not columns.system
+            ends_in_place(label)
+            and bool(words)
+            and (are_codes or _are_words(words))
+            and not columns.system
         )
         if known:
             text = f"contains location names, such as {known[0]!r:.60}"
@@ -304,8 +308,7 @@ class Evidence:
             text = f"may contain locations{_examples(words)}"
         elif self._wanted.subject == "stock" and contents.varies and not self._has_locations:
             # A count adds up its lines, and codes such as "A1" are usually its shelves.
-            are_codes = self._kind == "set" and all(map(_CODE.fullmatch, words))
-            if not _are_words(words) and not are_codes:
+            if not _are_words(words) and not (are_codes and self._kind == "set"):
                 return None
             text = f"tells apart lines with the same SKU{_examples(words)}"
         else:
@@ -331,8 +334,8 @@ class Evidence:
             return True
         if self._kind == "orders":  # Only the stock at the one location can be sold.
             return False
-        if len(words) != 1:
-            return True
+        if len(words) != 1:  # In a delivery, very many values are bins.
+            return bool(words) or self._wanted.subject == "stock"
         # A single name may be one of several branches, each with a file of its own.
         (name, *_) = _words(contents)
         is_only = layout.columns.system or self._kind == "count" or name.strip().isdigit()
@@ -342,8 +345,7 @@ class Evidence:
         numbers, topic, subject = contents.numbers, contents.topic, self._wanted.subject
         amount, label = self._wanted.amount, contents.label
         used = _label(layout, amount)
-        filled = numbers.rows if contents.values is None else contents.values.total()
-        if not used or topic == "place" or not numbers.rows or 2 * numbers.rows < filled:
+        if not used or topic == "place" or not numbers.rows or 2 * numbers.rows < contents.filled:
             return None
         if subject == "changes" and set(map(number_of, _words(contents))) == {1, -1}:
             return None  # These are directions.
@@ -555,9 +557,8 @@ def _words(contents: Contents) -> list[str]:
 
 def _are_quantities(contents: Contents) -> bool:
     numbers = contents.numbers
-    filled = numbers.rows if contents.values is None else contents.values.total()
     is_exact = not numbers.fractional or bool(possible_place(contents.label))
-    return is_exact and 2 * numbers.rows > filled
+    return is_exact and 2 * numbers.rows > contents.filled
 
 
 def _means_untracked(word: str) -> bool:

@@ -74,11 +74,13 @@ def section_place(cells: Sequence[object], locations: Sequence[str]) -> str:
     texts = [text[:HEADING_CHARS] for cell in cells if (text := str(cell).strip())]
     if not 0 < len(texts) <= 2:
         return ""
-    if len(texts) == 1 and any(map(str.isalpha, texts[0])):
-        for name in locations:
-            if name != MAIN and _words(name) == _words(texts[0]):
-                return name
-    return labeled_place(texts[0] if len(texts) == 1 else ":".join(texts))
+    text = ":".join(texts)
+    return _by_words(tuple(locations)).get(_words(text)) or labeled_place(text)
+
+
+@lru_cache(1)
+def _by_words(locations: tuple[str, ...]) -> dict[tuple[str, ...], str]:
+    return {_words(name): name for name in locations if name != MAIN and not name.isdigit()}
 
 
 def ends_in_place(heading: str) -> bool:

@@ -27,12 +27,12 @@ _PLACES = """location warehouse whse wh store shop branch outlet site depot faci
     magazyn sklep lokalizacja sklad butik varasto storage loc building centro ablageort storeroom
     stockroom showroom godown lagerhalle aussenlager hauptlager betriebsstatte werk plant
     almoxarifado gudang depo raktar prodejna pobocka oddzial myymala toimipiste
-    lagerstatte stored centre center склад магазин 倉庫 店舗 仓库"""
+    lagerstatte storedat storedin centre center склад магазин 倉庫 店舗 仓库"""
 PLACES = words_of(_PLACES)
 _AROUND_PLACES = """name code id no nr number stock inventory from to source target destination pos
     retail pickup fulfillment fulfilment ship delivery receiving bezeichnung nummer ziel quell von
     nach nom de du del di nombre codigo nome codice naam nazwa kod s
-    description label title origen destino at in distribution"""
+    description label title origen destino distribution"""
 _AROUND = f"(?:{'|'.join(_AROUND_PLACES.split())}){{0,3}}"
 _PLACE = re.compile(f"{_AROUND}(?:{'|'.join(_PLACES.split())}){{1,2}}{_AROUND}")
 
@@ -57,7 +57,7 @@ _STEMS: tuple[tuple[Topic, str], ...] = (
     ),
     (
         "reversal",
-        """cancel storn annul anul void refund return retour retur ruckgabe ruckgeg zuruck erstatt
+        """cancel storn annul anul void refund retour retur ruckgabe ruckgeg zuruck erstatt
         gutschrift rembours reembols rimbors devol devuelt reso_ resi_ rendu zwrot reject refus
         damag defect defekt broken beschadig bruch missing fehlmenge restocked rucksend""",
     ),
@@ -94,24 +94,24 @@ _STEMS: tuple[tuple[Topic, str], ...] = (
         "other",
         """categor kategor catalog group gruppe famil collection department dept class segment tag
         tags brand marke marque marca merk supplier vendor manufactur lieferant hersteller
-        fournisseur proveedor fornitore leverancier product produ artikel articl articol articul
+        fournisseur proveedor fornitore leverancier produ artikel articl articol articul
         descri beschreib bezeichn bez omschrijv libelle designation title titel text colo farbe
         couleur kleur size grosse groesse taille talla taglia maat material style model variant
         option attribut gender season saison poids peso gram length width height depth volume lange
         breite hohe unit uom einheit date datum fecha data time zeit day week month year jahr monat
         quarter age payment zahlart zahlung paiement pago pagamento betaal card shipping versand
         livraison envio spedizione carrier courier transport ship_ condition method channel kanal
-        canal source platform market priority coupon promo gift language user staff employee cashier
+        canal source platform priority coupon promo gift language user staff employee cashier
         clerk operator rep salesperson seller mitarbeiter verkaufer bearbeiter benutzer by counter
         land_ pays pais paese stadt ville ciudad plz image bild url handle rating rank active aktiv
         actif activo attivo enabled publish visib featured instock outofstock vorratig enstock
         discontinued shelf bin aisle rack zone area regal fach gang note comment remark""",
     ),
-    ("money", "amount total subtotal value sum summe gesamt wert net netto gross brutto rate_"),
+    ("money", "amount total value sum summe gesamt wert net netto gross brutto rate_"),
     (
         "kind",
         """type typ tipo art sart nart styp ntyp kind soort rodzaj direction movement bewegung
-        mouvement movim mutatie transaction operation action vorgang buchung causale event
+        mouvement movim mutatie operation action vorgang buchung causale event
         activity belegart""",
     ),
     (

@@ -91,6 +91,7 @@ def test_import_asks_about_a_name_of_an_existing_location(
         ("set", "sku,qty,Supplier / CUP,5,Paper Depot", True),
         ("set", "sku,qty,Toimittaja,Batch / CUP,2,Aalto,7 / CUP,3,Berg,8", True),
         ("set", "sku,qty,Whse code / CUP,5,Main warehouse", True),
+        ("set", "sku,qty,Web site / CUP,5,https://example.org/cup", True),
         ("set", "sku,qty,Store id / CUP,5,1", True),
         ("set", "Warehouse: All / sku,qty / CUP,5", True),
         ("set", "The Corner Shop / sku,qty / CUP,5", True),
