@@ -48,18 +48,10 @@ class FirstPass:
         self._unreadable: list[Question] = []
         """The error of the first line that cannot be read, if there is one."""
         self.details = ItemDetails(table, tally, only_new=kind.name != "items")
-        self._skus: Mapping[str, str] = {}
-        """The SKU that each barcode in the file stands for."""
+        self.skus: Mapping[str, str] = {}
+        """The SKU that stands in for each of some codes in the file."""
         self._skips_no_code = table.columns.system is not None
         """Whether to ignore lines without a SKU, such as shipping charges or product images."""
-
-    def use_barcodes(self, skus: Mapping[str, str]) -> None:
-        """Replace these barcodes by their SKUs when the file is read."""
-        self._skus = skus
-        code, sku = next(iter(skus.items()))
-        self.notes[
-            f"codes that are not SKUs were read as barcodes, such as {code!r} for {sku!r}"
-        ] = None
 
     def run(self) -> Iterator[None]:
         """Read the file, yielding periodically.
@@ -74,7 +66,7 @@ class FirstPass:
                 last = row.line
                 if self.lines % PAUSE_ROWS == 0:
                     yield
-            if self._skus and (sku := self._skus.get(str(row.values.get("sku", "")))):
+            if self.skus and (sku := self.skus.get(str(row.values.get("sku", "")))):
                 row.values["sku"] = sku
             self._take(row)
         for rows in self._levels.values():

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
@@ -26,7 +26,7 @@ from distinv.errors import (
 from distinv.files.barcodes import CodeLookup
 from distinv.files.detection import check_options, open_table
 from distinv.files.import_rows import kind_of
-from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, Batch, Import
+from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, Batch, Import, in_parts
 from distinv.files.names import Names
 from distinv.files.order_booking import OrderBooking
 from distinv.files.order_import import OrderImport
@@ -38,8 +38,6 @@ from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import Count, ImportReport, Location
-
-T = TypeVar("T")
 
 PAGE_ROWS = LIMITS.page_rows
 SINGLE_LOOKUPS_MAX = 200
@@ -118,13 +116,17 @@ async def import_file(
     with ExitStack() as stack:
         job: Import = stack.enter_context(closing(new_job()))
         names = await _read(backend, job, locations, show)
-        if skus := {code: at[0] for code, at in names.barcodes.items() if len(at) == 1}:
+        if skus := await backend.run_blocking(names.existing_skus):
             # Lines are added up and compared by SKU, so the file must be read again.
             job = stack.enter_context(closing(new_job()))
-            job.first_pass.use_barcodes(skus)
-            unmatched = names.barcodes
+            job.first_pass.skus, barcodes = skus, names.barcodes
+            if code := next((code for code in skus if code in barcodes), ""):
+                table.notes.append(
+                    f"codes that are not SKUs were read as barcodes, such as {code!r} for "
+                    f"{skus[code]!r}"
+                )
             names = await _read(backend, job, locations, lambda done, of: None)
-            names.barcodes = unmatched
+            names.barcodes = barcodes
         job.still_booked = booked
         strict = dry_run or on_error == "stop"
         await _validate(backend, job, names, stocktake, strict=strict, dry_run=dry_run)
@@ -206,10 +208,11 @@ async def _validate(
     if job.details.barcodes:
         await _scan_items(backend, job.details.compare)
     await job.details.preview(backend)
-    parts = job.parts() if job.is_batched else iter(())
+    parts = _parts(job) if job.is_batched else iter(())
     while job.has_preview and (part := await backend.run_blocking(partial(next, parts, None))):
-        for keys in _parts(await backend.run_blocking(partial(job.unknown_levels, part))):
-            job.preview.load(await backend.query(query_builders.level_rows(keys)))
+        await job.preview.load(
+            backend, await backend.run_blocking(partial(job.unknown_levels, part))
+        )
         await backend.run_blocking(partial(job.simulate, part))
 
 
@@ -226,13 +229,13 @@ async def _scan_items(backend: Backend, *callbacks: Callable[[Sequence[ItemRow]]
 
 async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool) -> None:
     await job.details.check_servers(backend)
-    for part in _parts(await backend.run_blocking(job.locations_to_create), 1_000):
+    for part in in_parts(await backend.run_blocking(job.locations_to_create), lambda _: 1, 1_000):
         locations = [calls.put_location(name, sellable=None) for name in part]
         await backend.send(calls.execute(locations), None)
     in_flight: deque[tuple[Batch, Any]] = deque()
     limit = 1 if job.is_rerun else IN_FLIGHT_MAX  # A rerun must stop at the first mismatched batch.
     has_begun = False
-    parts = job.parts()
+    parts = _parts(job)
     ready: deque[Batch] = deque()
     while ready or (ready := deque(await backend.run_blocking(partial(next, parts, ())))):
         batch = ready.popleft()
@@ -312,6 +315,5 @@ async def _complete_batch(
             begun = await backend.begin(job.command(rest), None)
 
 
-def _parts(names: Sequence[T], limit: int = LIMITS.lines_per_command) -> Iterator[Sequence[T]]:
-    for first in range(0, len(names), limit):
-        yield names[first : first + limit]
+def _parts(job: Import) -> Iterator[list[Batch]]:
+    return in_parts(job.batches(), lambda batch: len(batch.rows) or 1)

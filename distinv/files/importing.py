@@ -12,11 +12,11 @@ finds the key used and skips the whole batch, including the rejected rows.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from secrets import token_hex
+from typing import TypeVar
 
-import msgspec
 from attrs import evolve, frozen
 
 from distinv.api import calls
@@ -50,6 +50,8 @@ from distinv.inventory.protocol.outcomes import Accepted, CountRow
 from distinv.inventory.protocol.queries import Unknown
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import ImportReport, Item, LevelChange, Location, Shortage
+
+T = TypeVar("T")
 
 BATCH_ROWS = 500
 """Maximum number of rows per batch. A server takes about 4 ms to apply a full batch."""
@@ -202,19 +204,6 @@ class Import:
             total += row.quantity
             since_total += row.quantity
 
-    def parts(self) -> Iterator[list[Batch]]:
-        """Yield the batches in groups of about `PART_ROWS` rows."""
-        part: list[Batch] = []
-        rows = 0
-        for batch in self.batches():
-            part.append(batch)
-            rows += len(batch.rows) or 1
-            if rows >= PART_ROWS:
-                yield part
-                part, rows = [], 0
-        if part:
-            yield part
-
     def unknown_levels(self, part: Iterable[Batch]) -> list[Key]:
         """Return the keys of the levels that the preview must load for these batches."""
         locations = self._names.new_locations
@@ -318,9 +307,7 @@ class Import:
             yield row
 
     def _converted(self, row: ImportRow) -> ImportRow:
-        """Return a row in the inventory's terms. Raises NothingToDo or InvalidRequest."""
-        if row.sku in self._names.aliases:
-            row = _renamed(row, self._names.aliases[row.sku])
+        """Return a row in its item's smallest unit. Raises NothingToDo or InvalidRequest."""
         if row.written or row.unit or row.sku in self._units.scaled_items:
             row = self._units.convert(row)
             self.kind.check(row.quantity)
@@ -457,9 +444,19 @@ class Import:
                 self.tally.reject(row.line, InsufficientStock.code, message)
 
 
-def _renamed(row: ImportRow, sku: str) -> ImportRow:
-    item = None if row.item is None else msgspec.structs.replace(row.item, sku=sku)
-    return msgspec.structs.replace(row, sku=sku, item=item)
+def in_parts(
+    values: Iterable[T], rows_of: Callable[[T], int], limit: int = PART_ROWS
+) -> Iterator[list[T]]:
+    """Yield the values in groups of about `limit` rows."""
+    part: list[T] = []
+    rows = 0
+    for each in values:
+        part.append(each)
+        if (rows := rows + rows_of(each)) >= limit:
+            yield part
+            part, rows = [], 0
+    if part:
+        yield part
 
 
 def _chunks(

@@ -6,7 +6,7 @@ creates, so that a nightly stock file never overwrites the catalog, and never fa
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -94,11 +94,11 @@ class ItemDetails:
 
     def validate(self, names: Names, parsed: Iterable[ImportRow], in_units: bool | None) -> None:
         """Read the details, and reject the lines in which they are invalid."""
-        items, aliases = names.items, names.aliases
+        items = names.items
         rows = [each for each in self._cells if each.line not in self._tally.rejected]
         self._cells = []
         if self._only_new:
-            new = [at for at in rows if items.get(at.sku) is None and at.sku not in aliases]
+            new = [at for at in rows if items.get(at.sku) is None]
             if len(new) < len(rows):
                 self._notes["existing"] = (
                     "the barcodes and reorder points of existing items stay as they are; to change "
@@ -107,7 +107,7 @@ class ItemDetails:
             rows = new
         for each in rows:
             try:
-                self._read_barcodes(each, aliases.get(each.sku, each.sku))
+                self._read_barcodes(each)
             except InvalidRequest as error:
                 self._reject(each.line, "barcode", error)
         if rows := [each for each in rows if not is_blank(each.reorder_point)]:
@@ -119,14 +119,15 @@ class ItemDetails:
                 after[item.sku] = replace(old, unit=item.unit or old.unit, scale=scale)
             units = Units(self._table, after, in_units)
             units.defaults_to_smallest = False
-            self._read_points(rows, units, aliases)
+            self._read_points(rows, units)
         for sku, codes in self.barcodes.items():
             for code in codes:
                 self._owners.setdefault(normal_form(code), []).append(sku)
 
-    def _read_barcodes(self, cells: _Cells, sku: str) -> None:
+    def _read_barcodes(self, cells: _Cells) -> None:
         if cells.barcode is None:
             return
+        sku = cells.sku
         codes = barcodes_in(cells.barcode, is_literal=self._table.is_literal)
         if codes is not None:
             distinct: dict[str, str] = {}
@@ -135,9 +136,7 @@ class ItemDetails:
             calls.put_item(sku, barcodes=[*distinct.values()])  # This validates them.
             self.barcodes[sku] = tuple(distinct.values())
 
-    def _read_points(
-        self, rows: Sequence[_Cells], units: Units, aliases: Mapping[str, str]
-    ) -> None:
+    def _read_points(self, rows: Sequence[_Cells], units: Units) -> None:
         quantities = []
         for each in rows:
             try:
@@ -155,9 +154,8 @@ class ItemDetails:
                 if point < 0:
                     raise InvalidQuantity(f"it cannot be negative ({point})")
                 check_level(point)
-                sku = aliases.get(row.sku, row.sku)
-                if self._points.setdefault(sku, point) != point:
-                    contradictory.add(sku)
+                if self._points.setdefault(row.sku, point) != point:
+                    contradictory.add(row.sku)
                     raise InvalidRequest(
                         f"an earlier line has another for {row.sku!r}, but one reorder point "
                         "covers all locations"

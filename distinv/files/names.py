@@ -55,8 +55,6 @@ class Names:
         self._found = 0
         self._others: set[str] = set()
         """All existing SKUs, if the file mentions none of them."""
-        self.aliases: dict[str, str] = {}
-        """Maps SKUs to existing SKUs that differ only in padding or Unicode normalization."""
         self.barcodes: Mapping[str, Sequence[str]] = {}
         """For each code that is a barcode and no SKU, the SKUs of the items that have it."""
         self._similar: dict[str, str | None] = {}
@@ -91,6 +89,15 @@ class Names:
             key = folded(item.sku)
             if key in similar:
                 similar[key] = item.sku
+
+    def existing_skus(self) -> dict[str, str]:
+        """Return the SKU that each new code stands for, if any. Call this after `note_similar`.
+
+        A code may be a barcode, or differ from a SKU only in padding or Unicode normalization.
+        """
+        similar = {code: self._similar.get(folded(code)) for code in self.new}
+        skus = {code: sku for code, sku in similar.items() if sku and _plain(code) == _plain(sku)}
+        return skus | {code: at[0] for code, at in self.barcodes.items() if len(at) == 1}
 
     @property
     def has_new(self) -> bool:
@@ -183,9 +190,6 @@ class Names:
 
     def _check_new_item(self, sku: str, *, is_sentence: bool) -> Problem | None:
         similar = self._similar.get(folded(sku))
-        if similar is not None and _plain(sku) == _plain(similar):
-            self.aliases[sku] = similar
-            return None
         if owners := self.barcodes.get(sku):
             listed = ", ".join(map(repr, owners[:5]))
             return UnknownItem.code, (

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import groupby
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
@@ -32,7 +32,7 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.files.import_rows import ImportRow
-from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, PART_ROWS
+from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, in_parts
 from distinv.files.order_import import OrderImport, moved_back
 from distinv.files.order_ledger import Booked, OrderLedger, order_key
 from distinv.files.order_plan import Order, Plan, Planner, sale_named
@@ -41,8 +41,6 @@ from distinv.files.table import Table
 from distinv.inventory.protocol.commands import Reverse, ReverseLines
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS, is_text
-
-T = TypeVar("T")
 
 _REJECTIONS = (Rejected, NotFound, InvalidRequest, PermissionDenied, VersionMismatch)
 _CANCELLATIONS_MAX = 100
@@ -83,13 +81,10 @@ class OrderBooking:
             await self._refresh(order)
         if not backend.is_partitioned:
             await self._ledger.load_reversals(await backend.run_blocking(self._reversed_sales))
-        plans = _parts(self._plans(), lambda each: len(each[1].sale) + len(each[1].back))
+        plans = in_parts(self._plans(), lambda each: len(each[1].sale) + len(each[1].back))
         while part := await backend.run_blocking(partial(next, plans, None)):
             rows = [row for _, plan in part for row in (*plan.sale, *moved_back(plan))]
-            keys = job.preview.unknown(rows)
-            for at in range(0, len(keys), LIMITS.lines_per_command):
-                query = query_builders.level_rows(keys[at : at + LIMITS.lines_per_command])
-                job.preview.load(await backend.query(query))
+            await job.preview.load(backend, job.preview.unknown(rows))
             await backend.run_blocking(partial(_simulate, job, part))
 
     def _sort_orders(self) -> None:
@@ -195,7 +190,7 @@ class OrderBooking:
                 await self._book(order)
                 show(job.tally.settled, job.first_pass.lines)
         in_flight: deque[tuple[Order, Call[Accepted], Any]] = deque()
-        parts = _parts(self._plain_sales(), lambda order: len(order.rows["sold"]))
+        parts = in_parts(self._plain_sales(), lambda order: len(order.rows["sold"]))
         ready: deque[Order] = deque()
         while ready or (ready := deque(await backend.run_blocking(partial(next, parts, ())))):
             if len(in_flight) == IN_FLIGHT_MAX:
@@ -342,16 +337,3 @@ def _after_their_sales(orders: Sequence[Order], prefix: str) -> Iterator[Order]:
         return max(at, last), last > at
 
     return (orders[at] for at in sorted(range(len(orders)), key=place))
-
-
-def _parts(values: Iterable[T], rows_of: Callable[[T], int]) -> Iterator[list[T]]:
-    """Yield the values in groups of about `PART_ROWS` rows."""
-    part: list[T] = []
-    rows = 0
-    for each in values:
-        part.append(each)
-        if (rows := rows + rows_of(each)) >= PART_ROWS:
-            yield part
-            part, rows = [], 0
-    if part:
-        yield part

@@ -8,8 +8,11 @@ from heapq import nlargest
 from operator import itemgetter
 from typing import TypeAlias
 
+from distinv.api import query_builders
+from distinv.api.backend import Backend
 from distinv.files.import_rows import ImportKind, ImportRow
 from distinv.inventory.protocol.outcomes import LevelRow
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import LevelChange, Shortage
 
 Key: TypeAlias = tuple[str, str]
@@ -53,12 +56,14 @@ class Preview:
         keys = dict.fromkeys(map(key_of, rows))
         return [key for key in keys if key not in self._levels]
 
-    def load(self, levels: Iterable[LevelRow]) -> None:
-        for each in levels:
-            free = each.on_hand - each.reserved - each.committed
-            if self._kind == "orders":  # Backorders hinder only sales.
-                free = max(0, free - each.waiting)
-            self._levels[each.sku, each.location] = each.on_hand, free
+    async def load(self, backend: Backend, keys: Sequence[Key]) -> None:
+        for at in range(0, len(keys), LIMITS.lines_per_command):
+            query = query_builders.level_rows(keys[at : at + LIMITS.lines_per_command])
+            for each in await backend.query(query):
+                free = each.on_hand - each.reserved - each.committed
+                if self._kind == "orders":  # Backorders hinder only sales.
+                    free = max(0, free - each.waiting)
+                self._levels[each.sku, each.location] = each.on_hand, free
 
     # --- rows -----------------------------------------------------------------------------------
 

@@ -22,7 +22,7 @@ def store() -> Iterator[InventoryStore]:
 
 def write(folder: Path, *lines: str) -> Path:
     path = folder / "file.csv"
-    path.write_text("\n".join(lines) + "\n")
+    path.write_text("\n".join(lines) + "\n", "utf-8")
     return path
 
 
@@ -49,6 +49,13 @@ def test_sum_of_lots_keeps_their_unit(store: InventoryStore, tmp_path: Path) -> 
     path = write(tmp_path, "sku,lot,on_hand", "FLOUR,a,2 kg", "FLOUR,b,3 KG")
     assert store.import_file(path, kind="set").applied == 2
     assert [level.on_hand for level in store.iter_levels()] == [5_000, 7]
+
+
+def test_two_unicode_forms_of_a_sku_are_one_level(store: InventoryStore, tmp_path: Path) -> None:
+    store.put_item("caf\xe9")
+    path = write(tmp_path, "sku,lot,on_hand", "caf\xe9,a,2", "cafe\u0301,b,3")
+    assert store.import_file(path, kind="set").applied == 2
+    assert store.level("caf\xe9").on_hand == 5
 
 
 def test_lot_at_one_of_several_locations_is_not_ignored(
