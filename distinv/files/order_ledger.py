@@ -403,12 +403,21 @@ class OrderLedger:
 
     def _elsewhere(self, reference: str, sales: Iterable[int]) -> Iterator[_Comeback]:
         """Yield the reversals under other references, also those that repeat an undone one."""
-        seqs = list(sales)
-        for seq in seqs:
+        sources = [(seq, "") for seq in sales]
+        for seq, name in sources:
             for each in self._reversals.get(seq, ()):
-                seqs += [undo for undo in self._undone.get(each.seq, ()) if undo not in seqs]
+                if name and each.reference not in (name, reference) and self._is_shared(seq, each):
+                    continue
+                undos = [(undo, each.reference) for undo in self._undone.get(each.seq, ())]
+                sources += [undo for undo in undos if undo not in sources]
                 if each.reference != reference:
                     yield each
+
+    def _is_shared(self, undo: int, reversal: _Comeback) -> bool:
+        """Return whether an undo has reversed several commands at the levels of its reversal."""
+        return (
+            sum([bool(at[undo] & reversal.units) for at in self._undone.values() if undo in at]) > 1
+        )
 
     def _undone_skus(self, seq: int, import_id: str | None) -> set[str]:
         """Return the SKUs of a command that the undo of an import, or any undo, has reversed."""

@@ -176,3 +176,21 @@ def test_report_notes_cancellations_that_a_till_may_not_record(shop: Shop) -> No
     report = shop.load(STATUS, "1,A,2,cancelled 2,B,1,paid")
     assert counts(report) == (1, 0, 1)
     assert any("an older export would sell them" in note for note in report.notes)
+
+
+def test_orders_that_shared_an_undo_keep_their_own_returns(shop: Shop) -> None:
+    headings = f"{STATUS},returned_quantity"
+    shop.load(PLAIN, "1,A,4 2,A,3")
+    for _ in range(2):
+        shop.undo_import(shop.load(headings, "1,A,4,cancelled, 2,A,3,paid,1").import_id)
+    shop.load(headings, "1,A,4,cancelled,")
+    counts(shop.load(headings, "2,A,3,paid,2"))
+    assert shop.sold()[0] == 1
+
+
+def test_total_includes_a_return_that_replaced_an_undone_one(shop: Shop) -> None:
+    shop.load(PLAIN, "1,A,4")
+    shop.undo_import(shop.load(PLAIN, "1-R1,A,-1").import_id)
+    shop.load(PLAIN, "1-R2,A,-1")
+    counts(shop.load(f"{PLAIN},returned_quantity", "1,A,4,2"))
+    assert shop.sold()[0] == 2
