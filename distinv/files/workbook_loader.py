@@ -222,10 +222,10 @@ class _MergedCells:
 
 
 def _cell(value: Any) -> Any:
-    if type(value) in (float, int) and abs(value) >= EXACT_IN_A_CELL:
-        return long_number(value)
-    if type(value) is float and value.is_integer():
-        return int(value)  # Spreadsheets store all numbers as floats.
+    if type(value) is float or type(value) is int:
+        if abs(value) >= EXACT_IN_A_CELL:
+            return long_number(value)
+        return value if value % 1 else int(value)  # Spreadsheets store all numbers as floats.
     if isinstance(value, datetime) and (value.hour or value.minute):
         return value.isoformat(" ")
     return value.strftime("%Y-%m-%d") if isinstance(value, date) else value
