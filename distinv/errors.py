@@ -160,11 +160,11 @@ class InsufficientStock(Rejected):
 
 
 class StaleVersion(Rejected):
-    """A precondition failed, because the item, level or reservation has changed in the meantime.
+    """A precondition failed, because an item, level, reservation or stocktake has changed.
 
     Attributes:
-        current: The current `Level` for `set_on_hand`, or the current version of the item or
-            reservation for other commands.
+        current: The current `Level` for `set_on_hand`, or the current version of the item,
+            reservation or stocktake for other commands.
     """
 
     code = "stale_version"

@@ -37,6 +37,7 @@ from distinv.errors import (
     OutcomeUnknown,
     Rejected,
     Unavailable,
+    VersionMismatch,
 )
 from distinv.inventory.protocol.commands import parse_session_key, session_key
 from distinv.model import Count, Reservation
@@ -321,6 +322,15 @@ def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
     )
     error.__cause__ = cause
     return error
+
+
+def is_unsupported(error: DistinvError) -> bool:
+    """Return whether the servers are too old for a call, even if its key is in doubt.
+
+    A fallback must then be sent with the same key. Otherwise, no retry could settle that key.
+    """
+    cause = error.__cause__ if isinstance(error, OutcomeUnknown) else error
+    return isinstance(cause, VersionMismatch)
 
 
 def is_rejection(error: DistinvError) -> bool:

@@ -22,7 +22,7 @@ from distinv.api.locations import needs_fallback, without_ensure
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError, Resolution
 from distinv.api.watching import Watch
-from distinv.client.attempts import Attempt, Attempts, is_rejection, still_unknown
+from distinv.client.attempts import Attempt, Attempts, is_rejection, is_unsupported, still_unknown
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.driver import ClientDriver, yield_to_io
 from distinv.client.open_calls import Completion
@@ -38,7 +38,6 @@ from distinv.errors import (
     Overloaded,
     PermissionDenied,
     Unavailable,
-    VersionMismatch,
     WrongEventLoop,
 )
 from distinv.inventory.protocol.commands import kind_of, parse_session_key, session_key
@@ -100,8 +99,8 @@ class ClientBackend(Backend):
                 return await self.end(await self.begin(call, timeout))
             with self._tracer.command(self.cluster_name, kind_of(call.operations)) as trace:
                 return await self.end(await self.begin(call, timeout, trace))
-        except VersionMismatch:
-            if not needs_fallback(call):
+        except DistinvError as error:
+            if not (is_unsupported(error) and needs_fallback(call)):
                 raise
         existing = await self.query(query_builders.list_locations(timeout=timeout))
         return await self.send(without_ensure(call, existing), timeout)

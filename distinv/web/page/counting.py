@@ -5,7 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from zlib import crc32
 
-from distinv.errors import IdempotencyKeyReused, Rejected, VersionMismatch
+from distinv.client.attempts import is_unsupported
+from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
 from distinv.model import Count, CountLine, Item
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import Visit
@@ -35,8 +36,8 @@ async def add(visit: Visit, number: int, sku: str, quantity: int) -> None:
         try:
             await client.record_count(number, {sku: quantity}, add=True, idempotency_key=key)
             return
-        except (VersionMismatch, Rejected) as error:
-            if type(error) not in (VersionMismatch, Rejected):
+        except DistinvError as error:
+            if not is_unsupported(error) and type(error) is not Rejected:
                 raise
             line = _line_of(await client.get_count(number), sku)
             if line is not None and line.superseded:

@@ -9,7 +9,8 @@ from typing import NamedTuple
 import anyio
 from starlette.responses import Response
 
-from distinv.errors import DistinvError, StaleVersion, VersionMismatch
+from distinv.client.attempts import is_unsupported
+from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion
 from distinv.model import MAIN, Count, CountLine, Item
 from distinv.web.page import counting
 from distinv.web.page.language import FormError
@@ -136,9 +137,13 @@ async def _apply(visit: Visit, number: int) -> Response:
     version = visit.number("version") if "version" in visit.query else None
     try:
         receipt = await apply(if_version=version)
-    except (StaleVersion, VersionMismatch) as error:
+    except DistinvError as error:
+        if not is_unsupported(error) and not isinstance(error, StaleVersion):
+            raise
         count = await visit.client.get_count(number)
         if count.state == "open" and version not in (None, count.version):
+            if isinstance(error, OutcomeUnknown):  # An earlier attempt may still book them.
+                raise
             _ = visit.language
             raise FormError(
                 _("Nothing was booked, because the differences have changed. Check them again.")
