@@ -306,13 +306,14 @@ async def test_unusable_files_get_a_message_without_server_paths(browser, monkey
 async def test_uploads_are_limited_in_number_size_and_age(app, browser, monkeypatch):
     monkeypatch.setattr(upload_store, "UPLOADS_PER_VISITOR", 2)
     monkeypatch.setattr(upload_store, "BYTES_MAX", 40)
-    monkeypatch.setattr(upload_store, "PREVIEW_AGE_S", 2)
     for name in "abc":
         await browser.upload("sku,on_hand\nMUG,1\n", name=f"{name}.csv")
     assert re.findall(r"\w\.csv", await browser.open("/ui/files")) == ["c.csv", "b.csv"]
     other = Browser(app)
     assert "Too many files are waiting" in await other.upload("sku,on_hand\nMUG,1\n")
-    await anyio.sleep(3)
+    with monkeypatch.context() as later:
+        later.setattr(upload_store, "PREVIEW_AGE_S", -1)
+        await other.open("/ui/files")
     assert "Book the file" in await other.upload("sku,on_hand\nMUG,1\n")
     assert "No uploads yet." in await browser.open("/ui/files")
 
