@@ -18,8 +18,10 @@ import distinv
 from distinv import errors
 from distinv.api import calls, query_builders
 from distinv.files.import_rows import FILE_KINDS, kind_of
+from distinv.inventory.database import schema
+from distinv.inventory.protocol import commands, queries
 from distinv.plugins import hookspecs
-from distinv.wire import frame, messages
+from distinv.wire import batch, frame, messages
 
 sys.path.insert(0, str(DOCS / "_ext"))
 
@@ -43,6 +45,32 @@ def test_message_table_lists_every_message() -> None:
     )
     assert documented == in_source
     assert all(row["Direction"] and row["Purpose"] for row in rows)
+
+
+@pytest.mark.parametrize(
+    ("headings", "union"),
+    [
+        (("Tag", "Command", "Protocol", "Effect"), batch.LogCommand),
+        (("Tags", "Operations", "Protocol", "Purpose"), commands.Operation),
+        (("Tags", "Queries", "Protocol", "Purpose"), queries.Query),
+    ],
+    ids=["log commands", "operations", "queries"],
+)
+def test_tag_tables_list_every_struct(headings: tuple[str, ...], union: object) -> None:
+    documented: list[tuple[int, str]] = []
+    for row in table(DOCS / "protocol.md", headings):
+        tags = [int(tag) for tag in re.findall(r"\d+", row[headings[0]])]
+        names = re.findall(r"\w+", row[headings[1]])
+        documented += zip(range(tags[0], tags[-1] + 1), names, strict=True)
+    in_source = [(each.__struct_config__.tag, each.__name__) for each in get_args(union)]
+    assert documented == sorted(in_source)
+
+
+def test_schema_table_lists_every_table() -> None:
+    rows = table(DOCS / "storage.md", ("Table", "Since", "Content"))
+    documented = [name for row in rows for name in re.findall(r"\w+", row["Table"])]
+    in_source = re.findall(r"CREATE TABLE (\w+)", inspect.getsource(schema))
+    assert sorted(documented) == sorted(in_source)
 
 
 def test_header_table_adds_up_to_the_header_size() -> None:
