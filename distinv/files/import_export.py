@@ -14,6 +14,7 @@ from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import (
     IdempotencyKeyReused,
+    InsufficientStock,
     InvalidRequest,
     ItemDiscontinued,
     NotFound,
@@ -128,6 +129,8 @@ async def import_file(
             names = await _read(backend, job, locations, lambda done, of: None)
             names.barcodes = barcodes
         job.still_booked = booked
+        # A rerun recognizes a reordered batch in the history, which needs a single cluster.
+        job.may_reorder = kind == "adjust" and not backend.is_partitioned
         strict = dry_run or on_error == "stop"
         await _validate(backend, job, names, stocktake, strict=strict, dry_run=dry_run)
         send = partial(_send, backend, job)
@@ -239,7 +242,8 @@ async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool
     ready: deque[Batch] = deque()
     while ready or (ready := deque(await backend.run_blocking(partial(next, parts, ())))):
         batch = ready.popleft()
-        if len(in_flight) == limit:
+        # A batch that may be sent again in another order must not be overtaken.
+        while in_flight and (len(in_flight) == limit or job.depends_on_order(in_flight[-1][0])):
             await _complete_batch(backend, job, *in_flight.popleft(), skip=skip)
             show(job.tally.settled, job.first_pass.lines)
         if job.has_id_conflict or (job.tally.rejected and not skip):
@@ -289,6 +293,10 @@ async def _complete_batch(
             job.reconcile(batch, effects_of(row))
             return
         except (Rejected, NotFound, InvalidRequest) as rejection:
+            if isinstance(rejection, InsufficientStock) and job.depends_on_order(rest):
+                rest = rest.increases_first()
+                begun = await backend.begin(job.command(rest), None)
+                continue
             # A rejection without a seq applies to the whole command, which may be too large.
             whole = type(rejection) is InvalidRequest and rejection.seq is None
             too_large = whole or isinstance(rejection, TooManyLines)
@@ -306,7 +314,7 @@ async def _complete_batch(
                 job.reject_unknown(
                     await backend.query(query_builders.unknown(skus, locations)), rest.rows
                 )
-            rest = job.without_rejected(rest, rejection)
+            rest = await backend.run_blocking(partial(job.without_rejected, rest, rejection))
             if not skip:
                 return
             if rest is None and (job.tally.keeps_problems or batch.number == 1):

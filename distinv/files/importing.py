@@ -8,11 +8,15 @@ which needs no keys.
 
 If some rows of a batch are rejected, the remaining rows are sent under the batch's key. A rerun
 finds the key used and skips the whole batch, including the rejected rows.
+
+Adjustments may change their order within a batch, but never move to another batch, because the key
+would then stand for other rows than in an earlier run.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 from secrets import token_hex
 from typing import TypeVar
@@ -86,6 +90,9 @@ class Batch:
             Batch(self.number, second, f"{self.part}b"),
         )
 
+    def increases_first(self) -> Batch:
+        return evolve(self, rows=sorted(self.rows, key=lambda row: row.quantity < 0))
+
 
 class Import:
     """The import of one file and its progress. The caller must close it."""
@@ -134,6 +141,8 @@ class Import:
         """
         self.still_booked: Mapping[Key, int] = {}
         """Changes that the undo of an earlier import has left, and that are not repeated."""
+        self.may_reorder = False
+        """Whether a batch with a shortage may be sent again with its increases first."""
         self._seq = 0
 
     def _first_pass(self) -> FirstPass:
@@ -218,7 +227,8 @@ class Import:
 
     def simulate(self, part: Iterable[Batch]) -> None:
         """Reject the rows that would fail against the current stock."""
-        for batch in part:
+        for each in part:
+            batch = each.increases_first() if self.depends_on_order(each) else each
             independent = self.kind.name == "set"  # The rows of a `set` import are independent.
             for rows in (
                 [batch.rows]
@@ -243,6 +253,18 @@ class Import:
             if active and self.tally.keeps_problems:
                 # The batch's idempotency key must still be consumed. See `placeholder`.
                 yield Batch(number, ())
+
+    def depends_on_order(self, batch: Batch) -> bool:
+        """Return whether `increases_first` could avoid a shortage in this batch."""
+        rows = batch.rows
+        # Rows with equal metadata form one operation, which adds them up.
+        if not self.may_reorder or all(row.about == rows[0].about for row in rows):
+            return False
+        last_increase = {key_of(row): at for at, row in enumerate(rows) if row.quantity > 0}
+        return any(
+            row.quantity < 0 and at < last_increase.get(key_of(row), 0)
+            for at, row in enumerate(rows)
+        )
 
     def new_items(self, batch: Batch) -> list[Call[Item]]:
         """Return the calls that create the missing items of this batch, in the file's units."""
@@ -368,8 +390,10 @@ class Import:
         affected = _affected_keys(effects)
         sent = [row for row in batch.rows if key_of(row) in affected]
         (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]
-        same = bool(sent) and use.hash == payload_hash(
-            Command(self.command(evolve(batch, rows=sent)).operations)
+        earlier = evolve(batch, rows=sent)
+        same = bool(sent) and any(
+            use.hash == payload_hash(Command(self.command(each).operations))
+            for each in (earlier, earlier.increases_first())
         )
         left_out = self.kind.name != "items" and not any(location for _, location in affected)
         self.has_id_conflict = not same and not left_out
@@ -435,13 +459,26 @@ class Import:
 
     def reject_shortages(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
         short = {(each.sku, each.location): each for each in shortages}
+        end = max([row.line for row in rows]) if self.may_reorder else 0
         for row in rows:
             if (each := short.get(key_of(row))) is not None:
                 message = (
                     f"not enough stock of {each.sku!r} at {each.location!r}: {each.requested} "
                     f"requested, {each.available} available"
                 )
+                if (later := self._last_increases.get(key_of(row), 0)) > max(end, row.line):
+                    message += (
+                        f". Line {later} adds stock, but is applied later. If no line has been "
+                        "applied, sort the file with the oldest movement first; otherwise import "
+                        "the rejected lines from a separate file"
+                    )
                 self.tally.reject(row.line, InsufficientStock.code, message)
+
+    @cached_property
+    def _last_increases(self) -> dict[Key, int]:
+        """The last line that adds stock to each level, in a file of adjustments."""
+        rows = self._rows() if self.kind.name == "adjust" else ()
+        return {key_of(row): row.line for row in rows if row.quantity > 0}
 
 
 def in_parts(
