@@ -7,7 +7,7 @@ credential.
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from importlib.resources import files
 from urllib.parse import parse_qsl
@@ -71,6 +71,8 @@ _OPEN_PAGE_S = 2.0
 
 A visitor keeps access if their credential was confirmed at most this long before the outage.
 """
+_LOADING_S = 10.0
+"""Maximum time for which a request waits for the first copy of the stock after a start."""
 _YEAR_S = 365 * 24 * 3600
 _MEDIA_TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
 _STATIC = files(__package__) / "static"
@@ -155,6 +157,8 @@ class Site:
             async with self._access.client(None if token is None else f"Bearer {token}") as client:
                 claims = backend_of(client).claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)
+                with suppress(DistinvError):  # A view that needs the stock reports the error.
+                    await self._stock.wait(timeout=_LOADING_S)
                 visit.booking = await undo.booking_to_show(visit)
                 response = await view(visit)
                 if response.status_code == 303:
