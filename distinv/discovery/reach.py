@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 
 import anyio
+from anyio.lowlevel import RunVar
 
 from distinv.config import SECOND, Timing
 from distinv.discovery.api import DiscoveryContext
@@ -18,6 +19,8 @@ from distinv.transport.sockets import can_bind
 LOGGER = logging.getLogger("distinv.discovery")
 
 _REPEAT_INTERVAL_S = Timing().alarm_us / SECOND
+_REPORTED: RunVar[dict[tuple[str, str, bool], tuple[str, float]]] = RunVar("reported")
+"""The last problem of each kind of socket in this event loop, and the time to repeat it."""
 
 NO_NETWORK = (
     "this machine has no IP address other than loopback, so no other machine can be reached. "
@@ -58,7 +61,8 @@ def reachability_problem(host: str, *, dual_stack: bool = True) -> str:
 class ReachabilityCheck:
     """Logs whether other machines can be reached. Each discovery calls `poll` regularly.
 
-    Only changes are logged, except that a warning is repeated every minute.
+    Only changes are logged, except that a warning is repeated every minute. Clients that share an
+    event loop, such as those for the credentials of `distinv web`, log each message only once.
     """
 
     def __init__(self, context: DiscoveryContext) -> None:
@@ -66,17 +70,18 @@ class ReachabilityCheck:
         self._dual_stack = context.network.dual_stack
         self._silent = context.loopback_only
         self._label = f"{context.name}: " if context.server and context.name else ""
-        self._reported = ""
-        self._repeat_at = 0.0
 
     def poll(self) -> None:
         if self._silent:
             return
         problem = reachability_problem(self._host, dual_stack=self._dual_stack)
         now = anyio.current_time()
-        if problem and (problem != self._reported or now >= self._repeat_at):
+        _REPORTED.set(shared := _REPORTED.get({}))
+        key = self._label, self._host, self._dual_stack
+        reported, repeat_at = shared.get(key, ("", 0.0))
+        if problem and (problem != reported or now >= repeat_at):
             LOGGER.warning("%s%s", self._label, problem)
-            self._repeat_at = now + _REPEAT_INTERVAL_S
-        elif self._reported and not problem:
+            shared[key] = problem, now + _REPEAT_INTERVAL_S
+        elif reported and not problem:
             LOGGER.info("%sother machines can be reached again", self._label)
-        self._reported = problem
+            del shared[key]

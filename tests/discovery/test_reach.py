@@ -84,3 +84,16 @@ async def test_warning_repeats_each_minute_and_recovery_is_logged(
 async def test_loopback_only_process_logs_no_warning(caplog: pytest.LogCaptureFixture) -> None:
     ReachabilityCheck(context("0.0.0.0", loopback_only=True)).poll()
     assert not caplog.messages
+
+
+@pytest.mark.anyio
+async def test_clients_in_one_event_loop_log_each_message_once(
+    interfaces: list[IPv4Interface], caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO, "distinv")
+    checks = [ReachabilityCheck(context("0.0.0.0", server=False)) for _ in range(3)]
+    for _ in range(2):
+        for each in checks:
+            each.poll()
+        interfaces.append(LAN)
+    assert caplog.messages == [reach.NO_NETWORK, "other machines can be reached again"]
