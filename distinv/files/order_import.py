@@ -48,7 +48,7 @@ from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import MAIN, ImportReport, LevelChange, Question
 
 _CHARGE = "with a total, a shipping charge or a fee"
-_STAYS_BACK = "orders that were cancelled or returned earlier were not sold again"
+_STAYS_BACK = "orders whose goods have come back were not sold again"
 _PREFIX_CHARS = 100
 
 

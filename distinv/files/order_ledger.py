@@ -49,11 +49,13 @@ class Booked:
     sales: dict[int, Counter[Key]] = Factory(dict)
     """The units of each sale, by seq."""
     amended: Counter[Key] = Factory(Counter)
-    """Units that were taken back because the order had changed."""
+    """Units that were taken back because the order had changed, or were cancelled and resold."""
     is_extended: bool = False
     """Whether a sale has added to the order because it had changed."""
     back: Counter[str] = Factory(Counter)
     """Units of each SKU that were returned or cancelled."""
+    cancelled: Counter[Key] = Factory(Counter)
+    """The part of `back` that an import has cancelled. These goods never left."""
     elsewhere: Counter[str] = Factory(Counter)
     """Units of each SKU that came back under other references. See `load_reversals`."""
     return_times: set[int | None] = Factory(set)
@@ -74,7 +76,12 @@ class _Comeback(NamedTuple):
     is_amendment: bool
     reference: str
     occurred_us: int | None
-    import_id: str = ""
+    reason: str | None
+    import_id: str
+
+    @property
+    def is_cancellation(self) -> bool:
+        return bool(self.import_id) and self.reason == "correction" and not self.is_amendment
 
 
 @define
@@ -247,8 +254,8 @@ class OrderLedger:
                 found.sales[seq][key] -= each.delta
             elif each.kind == "receive" or not has_history:
                 units = +Counter({key: each.delta})
-                about = note.startswith(AMENDED), each.reference, occurred_us
-                found.comebacks.append(_Comeback(seq, 0, units, *about))
+                about = note.startswith(AMENDED), each.reference, occurred_us, each.reason
+                found.comebacks.append(_Comeback(seq, 0, units, *about, import_id))
             if has_history and import_id:
                 self._imports.add(import_id)
             # Earlier releases named the import only in the key if the rows had their own notes.
@@ -384,6 +391,7 @@ class OrderLedger:
                 booked.reversible[seq] = self._left(seq, units)
                 booked.is_extended |= seq in found.extensions
                 booked.times.add(found.times[seq])
+        resales = {at: booked.sales[at].copy() for at in found.extensions & booked.sales.keys()}
         for each in comebacks:
             units = kept(sale := sale_of.get(each.reversed_seq, each.reversed_seq), each.units)
             if each.reversed_seq != sale:
@@ -392,6 +400,13 @@ class OrderLedger:
                 if sale:
                     booked.reversible.setdefault(undo, Counter()).update(units & undone)
                 units -= undone
+            if each.reference == reference and each.is_cancellation:
+                for seq in sorted([seq for seq in resales if seq > each.seq]):
+                    reinstated = units & resales[seq]
+                    resales[seq] -= reinstated
+                    units -= reinstated
+                    booked.amended += reinstated
+                booked.cancelled += units
             if each.reference != reference:
                 booked.elsewhere += by_sku(units)
             elif each.is_amendment:
@@ -458,6 +473,7 @@ def _comeback(seq: int, reversed_seq: int, units: Counter[Key], effect: Effect) 
         is_amendment,
         about.reference,
         occurred_us,
+        about.reason,
         import_in_note(about.note),
     )
 

@@ -1,6 +1,7 @@
 """Compare an order in a file with what the ledger has for it, and plan what is missing.
 
-A plan never sells again what has come back, so an older export can be imported after a newer one.
+A plan never sells again what has come back unless the user says that the order was reinstated, so
+an older export can be imported after a newer one.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from distinv.files.table import ReadingOptions
 from distinv.model import MAIN, Question
 
 _FURTHER = "; a further return needs a reference of its own"
+_REINSTATED = "in an earlier import; either this file is older, or the order has been reinstated"
 _MARK = r"(?:c|cn|cr|r|rt|ret|return|refund|rma|gs|storno)"
 _MARKED = re.compile(
     rf"{_MARK}[-_/ ]?(\W?\d.*)|(.*\d)[-_/ ]?{_MARK}[-_/ ]?\d{{0,2}}", re.IGNORECASE
@@ -197,9 +199,13 @@ class Planner:
         may_add = (
             bool(sold) and differs and all(kept[at] <= sold[at] <= ordered[at] for at in shared)
         )
-        if may_add and self.options.changed_orders == "add":
-            sold, surplus = shared, Counter()
-        elif difference := self._difference(order, booked, sold, differs):
+        if reinstated := self._reinstated(order, booked, sold):
+            difference, may_add = f"had {self._listed(reinstated)} cancelled {_REINSTATED}", False
+        elif may_add and self.options.changed_orders == "add":
+            difference, sold, surplus = "", shared, Counter()
+        else:
+            difference = self._difference(order, booked, sold, differs)
+        if difference:
             if self.options.changed_orders == "skip":
                 return _ignoring(order, "of orders that were booked before with other lines")
             if self.options.changed_orders != "update":
@@ -207,7 +213,8 @@ class Planner:
         if question := _contradiction(order, booked, sold - kept):
             return Plan(question=question)
         self._take_back(plan, booked, surplus, "amended")
-        plan.sale = _limited(order.of("sold"), kept - sold)
+        plan.sale = _limited(order.of("sold"), kept - sold + reinstated)
+        booked.back -= by_sku(reinstated)
         if booked.sales:
             plan.sale = [replace(at, about=replace(at.about, note=AMENDED)) for at in plan.sale]
         if plan.sale:
@@ -239,6 +246,14 @@ class Planner:
                     return sales[seq]
         return sold
 
+    def _reinstated(self, order: Order, booked: Booked, sold: Counter[Key]) -> Counter[Key]:
+        """Return the units that were cancelled earlier, but that the file lists as sold."""
+        cancelled = self._comparable(booked.cancelled)
+        units = (units_of(order.of("sold")) - (sold - cancelled)) & cancelled
+        # A return in the file may report the same units as the cancellation.
+        returned = booked.back - by_sku(cancelled)
+        return _without(units, by_sku(units_of(order.of("return"))) - returned)
+
     def _comparable(self, units: Counter[Key]) -> Counter[Key]:
         if self.has_locations:
             return units
@@ -264,10 +279,7 @@ class Planner:
         elif order.reference in self.ledger.reserved and "sold" in order.rows and not sold:
             return "already has an open reservation, which will sell it when it is fulfilled"
         elif "sold" in order.rows and not sold and self.ledger.is_cancelled(order.reference):
-            return (
-                "was cancelled or returned in an earlier import; either this file is older, or the "
-                "order has been reinstated"
-            )
+            return f"was cancelled or returned {_REINSTATED}"
         for name in () if sold else self.ledger.respellings(order.reference):
             ordered = units_of(order.of("sold", "cancelled", "returned"))
             if ordered and self._sold(self.ledger.booked(name), ordered, ordered) == ordered:

@@ -194,3 +194,32 @@ def test_total_includes_a_return_that_replaced_an_undone_one(shop: Shop) -> None
     shop.load(PLAIN, "1-R2,A,-1")
     counts(shop.load(f"{PLAIN},returned_quantity", "1,A,4,2"))
     assert shop.sold()[0] == 2
+
+
+@pytest.mark.parametrize(
+    ("cancelled", "left"),
+    [("1,A,3,void, 1,B,1,void,", [0, 0, 0]), ("1,A,3,paid,1 1,B,1,paid,", [2, 1, 0])],
+)
+def test_reinstated_order_is_asked_about(shop: Shop, cancelled: str, left: list[int]) -> None:
+    headings, paid = f"{STATUS},cancelled_quantity", "1,A,3,paid, 1,B,1,paid,"
+    shop.load(headings, paid)
+    for _ in range(2):
+        counts(shop.load(headings, cancelled))
+        (question,) = shop.load(headings, paid).questions
+        assert ("reinstated" in question.text, shop.sold()) == (True, left)
+        for choice, sold in (("skip", left), ("update", [3, 1, 0]), (None, [3, 1, 0])):
+            counts(shop.load(headings, paid, changed_orders=choice))
+            assert shop.sold() == sold
+    for _ in range(2):
+        counts(shop.load(PLAIN, "1,A,3 1,B,1 1,A,-1"))
+        assert shop.sold() == [2, 1, 0]
+
+
+def test_undo_cancels_a_reinstated_order_again(shop: Shop) -> None:
+    shop.load(STATUS, "1,A,2,paid")
+    shop.load(STATUS, "1,A,2,void")
+    for _ in range(2):
+        report = shop.load(STATUS, "1,A,3,sent", changed_orders="update")
+        assert shop.sold()[0] == 3
+        shop.undo_import(report.import_id)
+        assert (len(shop.load(STATUS, "1,A,2,paid").questions), shop.sold()[0]) == (1, 0)

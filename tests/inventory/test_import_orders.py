@@ -297,7 +297,7 @@ def test_number_that_is_written_differently_is_asked_about(shop: Shop, old: str,
 
 
 def test_report_notes_an_order_that_is_not_sold_again(shop: Shop) -> None:
-    for status in ("paid", "cancelled", "shipped"):
+    for status in ("paid", "returned", "shipped"):
         notes = shop.load(STATUS, f"1,A,3,{status}").notes
         assert any("not sold again" in note for note in notes) == (status == "shipped")
 
@@ -383,7 +383,8 @@ def test_goods_come_back_once_and_can_be_undone(
         assert (entry.kind, entry.reason, shop.sold()[0]) == ("reverse", reason, sold)
         shop.now.now_us += WEEKS_US
         assert counts(shop.load(headings, f"{rows} 2,B,0,,"))[0] == 0
-        assert counts(shop.load(PLAIN, "1,A,3")) == (0, 1, 0)  # An older export changes nothing.
+        older = shop.load(PLAIN, "1,A,3")  # Only a cancelled order can have been reinstated.
+        assert (older.applied, bool(older.questions)) == (0, reason == "correction")
         shop.undo_import(report.import_id)
         assert shop.sold()[0] == 3
     shop.undo_import(first.import_id)
