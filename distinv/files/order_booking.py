@@ -41,10 +41,16 @@ from distinv.files.table import Table
 from distinv.inventory.protocol.commands import Reverse, ReverseLines
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS, is_text
+from distinv.model import MAIN
 
 _REJECTIONS = (Rejected, NotFound, InvalidRequest, PermissionDenied, VersionMismatch)
 _CANCELLATIONS_MAX = 100
 """Maximum number of cancelled orders that one command records."""
+RECORDS_CANCELLATIONS = (
+    "cancelled orders get a ledger entry of 0 units, so that an older export does not sell them"
+)
+"""The note of an import that has such entries to write, even if none of its lines is applied."""
+_UNRECORDED = "cancelled orders are not recorded, so an older export would sell them"
 
 
 class OrderBooking:
@@ -86,6 +92,17 @@ class OrderBooking:
             rows = [row for _, plan in part for row in (*plan.sale, *moved_back(plan))]
             await job.preview.load(backend, job.preview.unknown(rows))
             await backend.run_blocking(partial(_simulate, job, part))
+        self._cancelled = [
+            order
+            for order in self._cancelled
+            if job.tally.rejected.keys().isdisjoint(order.lines)
+            and is_text(order.reference, LIMITS.reference_chars, 1)
+        ]
+        if self._cancelled and backend.claims is not None and not backend.claims.may("count"):
+            job.first_pass.notes[f"{_UNRECORDED}: {backend.claims.lacks('count')}"] = None
+            self._cancelled = []
+        elif self._cancelled:
+            job.first_pass.notes[RECORDS_CANCELLATIONS] = None
 
     def _sort_orders(self) -> None:
         job, planner, ledger = self._job, self._planner, self._ledger
@@ -205,28 +222,29 @@ class OrderBooking:
             await self._complete(*in_flight.popleft())
             show(job.tally.settled, job.first_pass.lines)
         if self._cancelled and (skip or not job.tally.rejected):
-            await self._record_cancellations()
+            try:
+                await self._record_cancellations()
+            except _REJECTIONS as error:
+                del job.first_pass.notes[RECORDS_CANCELLATIONS]
+                job.first_pass.notes[f"{_UNRECORDED}: {error}"] = None
 
     async def _record_cancellations(self) -> None:
+        """Use levels that exist, because a new one would show up as sold out in every listing."""
         backend, job = self._backend, self._job
-        rejected = job.tally.rejected.keys()
-        orders = [
-            order
-            for order in self._cancelled
-            if rejected.isdisjoint(order.lines)
-            and is_text(order.reference, LIMITS.reference_chars, 1)
-        ]
+        first = await backend.query(query_builders.list_levels(limit=1))
         items, _ = await backend.query(query_builders.item_rows("", None, 1))
-        try:
-            if backend.claims is not None and not backend.claims.may("count"):
-                raise PermissionDenied(backend.claims.lacks("count"))
-            for at in range(0, len(orders) if items else 0, _CANCELLATIONS_MAX):
-                call = job.cancelling(orders[at : at + _CANCELLATIONS_MAX], items[0].sku)
-                await self._outcome(call, await backend.begin(call, None))
-        except _REJECTIONS as error:
-            job.first_pass.notes[
-                f"cancelled orders were not recorded, so an older export would sell them: {error}"
-            ] = None
+        spare = [(at.sku, at.location) for at in first] or [(at.sku, MAIN) for at in items]
+        if not spare:
+            raise NotFound("the inventory has no items")
+        for start in range(0, len(self._cancelled), _CANCELLATIONS_MAX):
+            orders = self._cancelled[start : start + _CANCELLATIONS_MAX]
+            keys = {order.reference: job.level_of(order) or spare[0] for order in orders}
+            rows = await backend.query(query_builders.level_rows(sorted({*keys.values()})))
+            used = {(at.sku, at.location) for at in rows if at.version}
+            call = job.cancelling(
+                {name: at if at in used else spare[0] for name, at in keys.items()}
+            )
+            job.note_seq((await self._outcome(call, await backend.begin(call, None))).seq)
 
     async def _complete(self, order: Order, call: Call[Accepted], begun: Any) -> None:
         """Wait for the sale of an order that the ledger did not have."""

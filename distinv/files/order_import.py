@@ -30,6 +30,7 @@ from distinv.files.order_ledger import AMENDED, CANCELLED, order_key
 from distinv.files.order_pass import OrderPass
 from distinv.files.order_plan import UNSOLD, Order, Plan, TakeBack, sale_named, units_of
 from distinv.files.order_statuses import Role, Status, Verdict, status_question
+from distinv.files.preview import Key, key_of
 from distinv.files.questions import answer
 from distinv.files.statuses import is_cancellation, meaning_of
 from distinv.files.words import TOTALS
@@ -45,7 +46,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS, is_text
-from distinv.model import MAIN, ImportReport, LevelChange, Question
+from distinv.model import ImportReport, LevelChange, Question
 
 _CHARGE = "with a total, a shipping charge or a fee"
 _STAYS_BACK = "orders whose goods have come back were not sold again"
@@ -347,9 +348,12 @@ class OrderImport(Import):
         elif plan.back:
             self.preview.simulate(moved_back(plan))
 
+    def note_seq(self, seq: int) -> None:
+        self._seq = max(self._seq, seq)
+
     def settle(self, order: Order, plan: Plan, seq: int = 0) -> None:
         """Count the lines of an order that needs no further command."""
-        self._seq = max(self._seq, seq)
+        self.note_seq(seq)
         if plan.stays_back:
             self.first_pass.notes[_STAYS_BACK] = None
         for line in order.lines:
@@ -398,16 +402,19 @@ class OrderImport(Import):
                 operations.append(ReverseLines(seq, lines, location, about=about))
         return calls.together(operations, key)
 
-    def cancelling(self, orders: Sequence[Order], fallback: str) -> Call[Accepted]:
+    def level_of(self, order: Order) -> Key | None:
+        """Return a level of a cancelled order, if its item and its location exist."""
+        rows = [*order.of("cancelled", "returned"), *[row for _, row in order.emptied]]
+        known = [at for at in rows if self._is_item(at) and at.location not in self._problems[1]]
+        return min(map(key_of, known), default=None)
+
+    def cancelling(self, levels: Mapping[str, Key]) -> Call[Accepted]:
         """Build the command that records unsold orders as cancelled, with ledger entries of 0."""
         operations: list[Operation] = []
-        for order in orders:
-            rows = [*order.of("cancelled", "returned"), *[row for _, row in order.emptied]]
-            sku = min([row.sku for row in rows if self._is_item(row)], default=fallback)
-            about = self._marked(Metadata("correction", order.reference, CANCELLED))
-            operations.append(Adjust((LineRow(sku, 1), LineRow(sku, -1)), MAIN, about))
-        key = order_key("", [self.import_id, *[order.reference for order in orders]])
-        return calls.together(operations, key)
+        for reference, (sku, location) in levels.items():
+            about = self._marked(Metadata("correction", reference, CANCELLED))
+            operations.append(Adjust((LineRow(sku, 1), LineRow(sku, -1)), location, about))
+        return calls.together(operations, order_key("", [self.import_id, *levels]))
 
     def _marked(self, about: Metadata) -> Metadata:
         return replace(about, note=note_of_import(self.import_id, about.note))

@@ -223,3 +223,14 @@ def test_undo_cancels_a_reinstated_order_again(shop: Shop) -> None:
         assert shop.sold()[0] == 3
         shop.undo_import(report.import_id)
         assert (len(shop.load(STATUS, "1,A,2,paid").questions), shop.sold()[0]) == (1, 0)
+
+
+def test_record_of_a_cancellation_creates_no_level(shop: Shop) -> None:
+    shop.put_location("back")
+    shop.put_item("D")
+    shop.receive({"D": 1}, location="back")
+    rows = "1,D,1,void,back 2,D,1,void,main 3,X,1,void,back 4,B,1,void,nowhere"
+    report = shop.load(f"{STATUS},location", rows)
+    assert (report.seq, len([*shop.iter_levels()])) == (shop.seq, 4)
+    entries = [(at.reference, at.sku, at.location) for at in shop.ledger() if at.kind == "adjust"]
+    assert entries == [("1", "D", "back"), *[(name, "A", "main") for name in "234"]]

@@ -49,3 +49,17 @@ async def test_half_sold_order_is_completed_and_can_be_cancelled(tmp_path: Path)
         for applied in (3, 0):
             report = await shop.import_file(export(tmp_path / "void.csv", "void"), kind="orders")
             assert (report.applied, report.errors, await stock(shop)) == (applied, (), UNSOLD)
+
+
+async def test_reinstated_order_is_sold_again_once(tmp_path: Path) -> None:
+    async with stocked() as (shop, _):
+        for status, choice, asked, levels in (
+            ("paid", None, 0, SOLD),
+            ("void", None, 0, UNSOLD),
+            ("paid", None, 3, UNSOLD),
+            ("paid", "update", 0, SOLD),
+            ("paid", None, 0, SOLD),
+        ):
+            path = export(tmp_path / "a.csv", status)
+            report = await shop.import_file(path, kind="orders", changed_orders=choice)
+            assert (report.refused, await stock(shop)) == (asked, levels)

@@ -186,6 +186,17 @@ async def test_undo_of_a_repeated_order_file_keeps_the_first_upload(browser, cli
     assert await client.available("MUG") == 5
 
 
+async def test_file_with_only_new_cancellations_can_be_booked_and_undone(browser):
+    content = "order,sku,quantity,status\nA1,MUG,1,cancelled\n"
+    assert "The stock will not change" in await browser.upload(content, "orders")
+    assert "The cancelled orders were recorded" in await browser.press("Book the file")
+    undo = browser.form("Undo")
+    assert "There is nothing to book" in await browser.upload(content, "orders")
+    assert "reinstated" in await browser.upload(content.replace("cancelled", "paid"), "orders")
+    await undo()
+    assert "The stock will not change" in await browser.upload(content, "orders")
+
+
 async def test_rejected_requests_are_explained_in_german(app, monkeypatch):
     browser = Browser(app, accept_language="de")
     for path in "/ui/files", "/ui/scan":

@@ -13,6 +13,7 @@ from starlette.responses import Response
 
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.files.import_rows import FILE_KINDS
+from distinv.files.order_booking import RECORDS_CANCELLATIONS
 from distinv.model import Answer, Count, Question
 from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
@@ -219,6 +220,7 @@ async def _render(visit: Visit, upload: UploadedFile) -> Response:
         questions=upload.questions[:QUESTIONS_SHOWN],
         columns=_columns(upload),
         meanings=_meanings(upload),
+        has_cancellations=upload.report and RECORDS_CANCELLATIONS in upload.report.notes,
         **choices,
     )
 
