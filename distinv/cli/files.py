@@ -217,7 +217,7 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
     if options.json:
         print_json(report)
     else:
-        if arguments["kind"] != "count" and report.applied + report.replayed:
+        if arguments["kind"] != "count" and (report.seq or report.applied + report.replayed):
             say(f"import id: {report.import_id}")
         _show(report)
         summary = _summary(report, restarts=restarts, has_orders=arguments["kind"] == "orders")

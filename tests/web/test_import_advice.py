@@ -283,6 +283,12 @@ def test_preview_lists_columns_and_statuses_and_answers_are_remembered(
     assert re.search(r"^Weg +2 +sold$", run(*command, "--remember", "shop")[1], re.MULTILINE)
 
 
+def test_command_shows_the_id_that_undoes_a_recorded_cancellation(store, run, tmp_path):
+    store.put_item("MUG")
+    (path := tmp_path / "file").write_text("reference,sku,quantity,status\n7,MUG,1,void\n")
+    assert "import id: " in run("import", path, "--kind", "orders")[1]
+
+
 def test_advice_for_repeating_orders_works(store, run, tmp_path):
     list(stock_up(store, CASES["status"]))
     (path := tmp_path / "file").write_text("reference,sku,quantity\n7,MUG,1\n")
