@@ -317,7 +317,12 @@ class OrderBooking:
             with suppress(Unavailable, OutcomeUnknown):  # The idempotency key makes a retry safe.
                 return cast(Accepted, await self._backend.end(begun))
             begun = await self._backend.begin(call, None)
-        return cast(Accepted, await self._backend.end(begun))
+        try:
+            return cast(Accepted, await self._backend.end(begun))
+        except OutcomeUnknown as error:
+            if isinstance(error.__cause__, VersionMismatch):  # No retry could settle this key.
+                raise error.__cause__ from None
+            raise
 
     async def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
         job, rows = self._job, plan.sale
