@@ -137,8 +137,8 @@ class FirstPass:
 
     def _reject(self, row: Row, error: InvalidRequest) -> None:
         self.tally.reject_for(row.line, error)
-        if self._adds_up or self.kind.name == "items":
-            location = str(row.values.get("location", MAIN)) if self._adds_up else ""
+        if self._adds_up:
+            location = str(row.values.get("location", MAIN))
             self._invalid.append(((str(row.values.get("sku", "")), location), row.line))
         if not self._unreadable and not isinstance(error, AnswerNeeded):
             self._unreadable.append(Question("line", "", f"line {row.line}: {error}"))
@@ -179,8 +179,6 @@ class FirstPass:
             self._spool.add(row, part)
         elif item is not None:
             self._repeats.setdefault(row.sku, []).append(row)
-            self.tally.merge(first, row.line)
-            self.notes["lines with the same SKU were merged"] = None
         else:
             self._reject_repeat(row.line, f"{row.sku!r} already appears in line {first}")
             self._reject_repeat(first, f"{row.sku!r} appears again in line {row.line}")
@@ -199,6 +197,9 @@ class FirstPass:
                 if others := [name for name in new if known[name] is not None]:
                     cause = f"{row.sku!r} already appears with another value for {others[0]}"
                     self._reject_repeat(row.line, cause)
-                elif new:
+                    continue
+                self.tally.merge(first.line, row.line)
+                self.notes["lines with the same SKU were merged"] = None
+                if new:
                     first = replace(first, item=replace(first.item, **new))
                     self._spool.replaced[first.line] = first

@@ -191,7 +191,7 @@ class Import:
         if items or locations:
             self._reject_names(items, locations)
         self.details.validate(names, self._spool, self._in_units)
-        self.tally.reject_incomplete()
+        self.tally.reject_incomplete(are_sums=self.kind.name != "items")
         if self.kind.count is not None and len(names.items) > LIMITS.lines_per_command:
             raise InvalidRequest(
                 f"the file has {len(names.items)} items, but a stocktake can have at most "

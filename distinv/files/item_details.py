@@ -162,7 +162,7 @@ class ItemDetails:
                     )
             except InvalidRequest as error:
                 self._reject(row.line, "reorder_point", error)
-        for sku in contradictory:
+        for sku in contradictory if self._only_new else ():
             del self._points[sku]
 
     def _reject(self, line: int, column: str, error: InvalidRequest) -> None:

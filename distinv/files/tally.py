@@ -57,10 +57,12 @@ class Tally:
         if line not in lines[-1:]:  # A line can have a row for each of several locations.
             lines.append(line)
 
-    def reject_incomplete(self) -> None:
-        """Reject all lines of each merged row of which one of the further lines is rejected."""
+    def reject_incomplete(self, *, are_sums: bool) -> None:
+        """Reject each sum of which a line is rejected. Any other merged row only loses the line."""
         for first, lines in list(self.merged.items()) if self.rejected else ():
-            if wrong := next((line for line in lines if line in self.rejected), 0):
+            if not are_sums:
+                self.merged[first] = array("q", [at for at in lines if at not in self.rejected])
+            elif wrong := next((line for line in lines if line in self.rejected), 0):
                 text = f"this line is merged with line {wrong}, which has an error; correct that"
                 for line in (first, *self.merged.pop(first)):
                     self.reject(line, InvalidRequest.code, text)

@@ -366,7 +366,7 @@ def test_import_rejects_duplicate_levels_and_items(shop: CheckedStore, write: Wr
     assert [error.line for error in report.errors] == [2, 4]
     assert "already appears in line 2" in report.errors[1].message
     report = shop.import_file(write("sku,name\nA,x\nA,y\n"), kind="items", on_error="skip")
-    assert (report.refused, shop.get_item("A").name) == (2, "")
+    assert (report.applied, shop.get_item("A").name) == (1, "x")
 
 
 def test_rejected_item_change_is_reported_by_line(shop: CheckedStore, write: Write) -> None:

@@ -106,7 +106,7 @@ def test_unit_of_a_weighed_reorder_point_is_asked_about(store: InventoryStore, r
 
 @pytest.mark.parametrize("cells", ["-1", "1.5", "soon", "=B1", "9" * 19, "1\nMUG,2"])
 def test_invalid_reorder_point_rejects_its_line(run: Import, cells: str) -> None:
-    error = run(f"sku,reorder_point\nMUG,{cells}").errors[-1]
+    (error,) = run(f"sku,reorder_point\nMUG,{cells}").errors
     assert "reorder point" in error.message
 
 

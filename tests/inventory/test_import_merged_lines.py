@@ -84,13 +84,14 @@ def test_file_of_rejected_lines_has_every_scan(store: InventoryStore, tmp_path: 
 
 
 @pytest.mark.parametrize("other", ["VASE,Jug,,", "VASE,,6,", "VASE,,,many"])
-def test_item_with_a_wrong_line_is_skipped_in_any_order(
+def test_wrong_line_of_an_item_is_skipped_alone(
     store: InventoryStore, tmp_path: Path, other: str
 ) -> None:
-    for lines in permutations(["VASE,Vase,,", "VASE,,5,", other]):
-        path = write(tmp_path, "sku,name,reorder_point,scale", *lines)
-        report = store.import_file(path, kind="items", on_error="skip")
-        assert (report.applied, report.refused, report.new_items) == (0, 3, ())
+    path = write(tmp_path, "sku,name,reorder_point,scale", "VASE,Vase,,", "VASE,,5,", other)
+    report = store.import_file(path, kind="items", on_error="skip")
+    assert (report.applied, report.refused, report.errors[0].line) == (2, 1, 4)
+    assert store.get_item("VASE").name == "Vase"
+    assert [each.reorder_point for each in store.list_reorder_points()] == [5]
 
 
 def test_stock_file_sets_no_reorder_point_that_its_lines_contradict(

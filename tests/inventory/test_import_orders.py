@@ -545,6 +545,5 @@ def test_lines_of_one_item_are_merged_unless_they_contradict(shop: Shop) -> None
     report = shop.import_file(path, kind="items", on_error="skip")
     assert (shop.get_item("M").name, shop.get_item("M").unit) == ("Mug", "box")
     assert [(at.line, "another value for name" in at.message) for at in report.errors] == [
-        (5, False),
-        (6, True),
+        (6, True)
     ]
