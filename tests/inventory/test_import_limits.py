@@ -37,7 +37,10 @@ BAD_LINES = {
     "formula with an ambiguous mark": (HEAD + "MUG,=1.250", "is a formula"),
     "run of blanks": (HEAD + "MUG,1" + " " * LONG + "(see note)", "is not a number"),
     "run of digits": (HEAD + "MUG," + "1" * 5_000, "is not a number"),
-    "sum beyond 64 bits": ("sku,on_hand,lot\n" + f"MUG,{2**63 - 1},a\n" * 3, "A level is"),
+    "sum beyond 64 bits": (
+        "sku,on_hand,lot\n" + f"MUG,{2**63 - 1},a\n" * 3,
+        "A stock level must be",
+    ),
     "long JSON number": ('[{"sku": "A", "on_hand": ' + "1" * 5_000 + "}]", "invalid JSON"),
     "surrogate quantity": (r'{"sku": "A", "on_hand": "\ud800"}', "must be a number"),
     "surrogate unit": (r'{"sku": "A", "on_hand": 1, "unit": "\ud800"}', "not valid Unicode"),
