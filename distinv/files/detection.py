@@ -46,7 +46,7 @@ from distinv.model import MAIN, Question, StatusMeaning
 FORMATS = ("csv", "json", "jsonl", "xlsx")
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
-_DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ ?1)?")
+_DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
 
 
 def check_options(options: ReadingOptions) -> None:

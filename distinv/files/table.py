@@ -346,7 +346,7 @@ class Table:
             way = answer(f"book every line at {MAIN!r}", columns={label: f"{amount}@{MAIN}"})
             raise asking(Question("location", name, text, (way,) if label else ()))
         ignored = [each for each in self.unused if topic_of(each) != "money"]
-        if ignored or self.has_title or {*self.locations} - {MAIN}:
+        if ignored or self.has_title:
             note = f"no location was read from the file, so every line is booked at {MAIN!r}"
             if ignored and self.columns.system is None:
                 shown = ", ".join([f"{each!r:.40}" for each in ignored[:_COLUMNS_SHOWN]])
