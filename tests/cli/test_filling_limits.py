@@ -134,7 +134,7 @@ async def test_restarting_each_server_raises_a_full_limit() -> None:
         shop._config = limited(keys_max=10)
         await shop.stop(first)
         await shop._group.start(first.live)  # It does not become ready yet.
-        with pytest.raises(Rejected, match="1 keys"):
+        with pytest.raises(Rejected, match="1 idempotency keys"):
             await client.receive({"MUG": 1}, idempotency_key="second")
         (found,) = about_limits(*await client.status())
         assert not found.good

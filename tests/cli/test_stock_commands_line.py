@@ -197,7 +197,7 @@ def test_failure_to_print_is_not_reported_as_a_rejected_command(
         (("ship", "a=-1"), "-1"),
         (("items", "show"), "show requires a SKU"),
         (("locations", "put"), "put requires a name"),
-        (("level", ""), "sku"),
+        (("level", ""), "SKU"),
         (("levels", "--limit", "-1"), "at least 0"),
         (("reverse", "x"), "'x' is not a whole number of at least 1"),
         (("ledger", "--since", "yesterday"), "'yesterday' is neither a seq nor a time"),

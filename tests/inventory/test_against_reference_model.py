@@ -41,7 +41,7 @@ def test_reference_model_covers_every_builder_and_operation() -> None:
     """A failure means that `distinv/testing/reference/` lacks an entry."""
     assert set(COMMANDS) == set(calls.__all__) - {"Call", "execute"}
     state, draw = ReferenceModel().state, Draw(Random(0))
-    drawn = [build([(name, draw.arguments(name, state))]) for name in [*COMMANDS] * 30]
+    drawn = [build([(name, draw.arguments(name, state))]) for name in [*COMMANDS] * 100]
     drawn.append(build([("archive", ARCHIVE.draw(draw, state))]))  # It has no public builder.
     assert {type(call.operations[0]) for call in drawn} == set(get_args(commands.Operation))
 
