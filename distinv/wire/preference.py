@@ -37,7 +37,9 @@ class Preference:
         The ranks take turns, best first. Every beacon would otherwise bring the handshake back to a
         preferred address that is blocked.
         """
-        if current is not None and compare(address, current):
+        if current is not None:
+            if not compare(address, current):
+                return True  # The addresses of one rank share a turn.
             new, old = host_rank(address[0]), host_rank(current[0])
             if now - self._turn_since >= self._timing.suspect_floor_us:
                 self._failures[old] += 1

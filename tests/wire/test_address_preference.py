@@ -134,6 +134,19 @@ def test_handshake_finds_the_only_working_address(working: str, order: tuple[str
     assert route(a) == [working]
 
 
+@pytest.mark.parametrize("order", list(permutations((IPV4, "10.0.0.2", ROUTABLE))))
+def test_two_blocked_addresses_of_one_rank_share_a_turn(order: tuple[str, ...]) -> None:
+    network = DualStack()
+    network.down = {(host, 2) for host in order if host != ROUTABLE}
+    a, b = network.host(1), network.host(2)
+    for _ in range(6):
+        for host in order:
+            a.endpoint.connect(b.id, (host, 2), network.now)
+        a.turn()
+        network.run(Timing().beacon_unjoined_us)
+    assert route(a) == [ROUTABLE]
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_busy_link_moves_to_the_preferred_address_once(seed: int) -> None:
     a, b = connected(DualStack(seed, Faults(delay_us=(100, 15_000))), LINK_LOCAL)
