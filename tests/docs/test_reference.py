@@ -260,6 +260,9 @@ def test_changelog_has_a_section_for_the_version() -> None:
     changelog = (DOCS.parent / "CHANGELOG.md").read_text("utf-8")
     project = (DOCS.parent / "pyproject.toml").read_text("utf-8")
     (version,) = re.findall(r'^version = "(.*)"$', project, re.MULTILINE)
-    assert ".dev" in version or f"## [{version}]" in changelog
+    first_section = re.findall(r"^## (.*)$", changelog, re.MULTILINE)[0]
+    if ".dev" in version:
+        assert first_section == "[Unreleased]"
+    else:
+        assert re.fullmatch(rf"\[{re.escape(version)}\] - \d{{4}}-\d\d-\d\d", first_section)
     assert changelog.startswith("# Changelog\n")
-    assert "## [Unreleased]" in changelog
