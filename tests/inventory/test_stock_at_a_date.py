@@ -310,6 +310,19 @@ def test_expiry_right_after_the_horizon_leads_to_the_opening_balance(shop: Shop)
         assert shop.level("A", at=seq) == Level("A", "main", 5, 2, 0, seq)
 
 
+@pytest.mark.parametrize("others", range(1, 1 + 2 * SMALL.ledger_block_rows))
+def test_removed_rows_are_not_read_from_a_cached_block(shop: Shop, others: int) -> None:
+    """The block has the reservation, but not its expiry. `others` shifts the block boundaries."""
+    shop.receive({"A": 5})
+    version = shop.reserve({"A": 2}, ttl=10).version
+    shop.wait(11)
+    for _ in range(others):
+        seq = shop.receive({"B": 1}).seq
+    shop.receive({"A": 1})
+    for _ in shop.archive(seq):
+        assert shop.level("A", at=seq) == Level("A", "main", 5, 0, 0, version)
+
+
 def test_seq_that_a_restore_lost_is_rejected(shop: Shop, tmp_path: Path) -> None:
     seq = shop.receive({"A": 5}).seq
     shop.machine.skip_numbers(shop.now.now_us)

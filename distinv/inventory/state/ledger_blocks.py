@@ -40,7 +40,11 @@ _TAIL = "SELECT seq, time_us, actor, body FROM ledger"
 
 
 class LedgerReader:
-    """Reader of command rows, for any schema version. Do not modify the store while using it."""
+    """Reader of command rows, for any schema version.
+
+    Do not modify the store during an iteration. The reader caches one block, so it stays valid when
+    rows are appended, but must be replaced when rows are deleted.
+    """
 
     __slots__ = ("_block", "_database", "_has_blocks", "blocks_read")
 

@@ -297,6 +297,7 @@ class LedgerTable:
     def remove(self, end: HistoryPosition, references: list[tuple[str, int]]) -> None:
         """Delete the written rows up to `end`. `references` are their (reference, seq) pairs."""
         self._writer.remove_until(end[0])
+        self.reader = LedgerReader(self._database)  # Its cached block may contain deleted rows.
         self._database.execute("DELETE FROM expiries WHERE (seq, number) <= (?, ?)", end)
         self._database.executemany(
             "DELETE FROM ledger_references WHERE reference = ? AND seq = ?", references
