@@ -3,14 +3,14 @@
 from itertools import count, islice
 
 import pytest
-from small_plans import calm_plan
+from small_plans import MS, calm_plan
 
 from distinv.api import watching
 from distinv.client.history import HistoryCheck
 from distinv.inventory.apply import entries
-from distinv.testing.simulator import model
+from distinv.testing.simulator import model, restore
 from distinv.testing.simulator.fault_generator import LATER_SEEDS
-from distinv.testing.simulator.simulation import simulate
+from distinv.testing.simulator.simulation import Simulation, simulate
 from distinv.wire.batch import session_id
 
 
@@ -37,3 +37,12 @@ def test_restore_run_detects_an_acknowledged_command_that_was_lost(shared_log, m
 def test_restore_run_detects_a_watch_that_skips_changes(monkeypatch):
     monkeypatch.setattr(watching, "_has_diverged", lambda *_, **__: False)
     assert any("the watch of" in each for each in failures(300, servers=1, shared_log=True))
+
+
+def test_server_that_a_fault_restarts_is_stopped_again_before_the_restore():
+    """Otherwise it could send a response from the lost history, which arrives after the restore."""
+    run = Simulation(0, calm_plan(servers=1))
+    (server,) = run.servers
+    run.world.after(MS, run.start, server)
+    restore._stop_servers(run)
+    assert not server.alive

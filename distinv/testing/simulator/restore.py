@@ -56,11 +56,7 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
     for client in some(run.clients):
         client.write_and_read()  # These calls are in flight when the servers stop.
     world.run_until(world.now + random.randrange(5 * MS), lambda: False)
-    for server in run.servers:
-        server.crash()
-    # Let responses that were sent before the restore drain from the network.
-    in_flight_us = run.plan.latency_us + run.plan.reaction_us + 30 * run.plan.delay_us
-    world.run_until(world.now + in_flight_us + 10 * MS, lambda: False)
+    _stop_servers(run)
 
     world.note("world", f"is restored from the backup taken at entry {index}")
     history.rewind(index)
@@ -87,3 +83,17 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
     ):
         return "liveness: the commands of the restarted clients did not complete after the restore"
     return next((f"liveness: {each}" for c in (*run.clients, newcomer) for each in c.problems), "")
+
+
+def _stop_servers(run: Simulation) -> None:
+    """Crash all servers, and wait until their responses have drained from the network.
+
+    The timer of an earlier fault can restart a server meanwhile. The wait then begins again.
+    """
+    world, plan = run.world, run.plan
+    drain_us = plan.latency_us + plan.reaction_us + 30 * plan.delay_us + 10 * MS
+    while True:
+        for server in run.servers:
+            server.crash()
+        if not world.run_until(world.now + drain_us, lambda: any(s.alive for s in run.servers)):
+            return
