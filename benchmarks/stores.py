@@ -36,7 +36,7 @@ from distinv.wire.batch import (
     SessionCommand,
     encode_batch,
 )
-from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 BATCH = 64
 
@@ -44,7 +44,7 @@ BATCH = 64
 class Shop:
     """A new store with all SKUs in stock, which applies commands as a follower does."""
 
-    def __init__(self, path: Path, protocol: int = PROTOCOL_VERSIONS[1]) -> None:
+    def __init__(self, path: Path, protocol: int = NEWEST_PROTOCOL) -> None:
         self._machine = StateMachine(str(path))
         self._number = 0
         if protocol > 1:
@@ -108,7 +108,7 @@ def arguments_of(order: Order, *, keys: bool = True) -> dict[str, Any]:
     }
 
 
-def store_of(history: History, protocol: int = PROTOCOL_VERSIONS[1], keyless: int = 0) -> Path:
+def store_of(history: History, protocol: int = NEWEST_PROTOCOL, keyless: int = 0) -> Path:
     """Return the cached store with this history, and build it if it is missing.
 
     The first `keyless` orders have no key.
@@ -127,7 +127,7 @@ def padded_store_of(history: History, real: int) -> Path:
     if not path.exists():
         with building(path) as partial:
             with closing(StateMachine(str(partial / STORE_FILE))) as machine:
-                _apply(machine, [ClusterSettings(PROTOCOL_VERSIONS[1])])
+                _apply(machine, [ClusterSettings(NEWEST_PROTOCOL)])
             pad(partial / STORE_FILE, history.orders - real)
             with closing(Shop(partial / STORE_FILE)) as shop:
                 shop.sell(range(history.orders - real, history.orders))

@@ -36,7 +36,7 @@ from distinv.inventory.database.schema import open_reader, read_state
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import ServerFailed, wait_until
-from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 RELEASE = "2a9a5a6"
 CALLERS = 64
@@ -152,7 +152,7 @@ async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
         await wait_following(servers, server)
     load.phase = "switch"
     await wait_until(
-        lambda: all(progress(each)[0] == PROTOCOL_VERSIONS[1] for each in servers.servers),
+        lambda: all(progress(each)[0] == NEWEST_PROTOCOL for each in servers.servers),
         TIMEOUT_S,
         "the cluster did not switch to the newest protocol",
     )

@@ -34,8 +34,8 @@ from distinv.wire.batch import (
     SessionCommand,
     encode_batch,
 )
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import encode_limits
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 T = TypeVar("T")
 
@@ -116,7 +116,7 @@ class StoreBackend(Backend):
         check_text("A name", name, LIMITS.name_chars)
         self.machine = StateMachine(path, limits, durable=True)
         self._cluster_settings = ClusterSettings(
-            PROTOCOL_VERSIONS[1], encode_limits(limits or LIMITS, PROTOCOL_VERSIONS[1])
+            NEWEST_PROTOCOL, encode_limits(limits or LIMITS, NEWEST_PROTOCOL)
         )
         self._name = name
         self._clock = StoreClock(clock)

@@ -22,12 +22,12 @@ from distinv.client.status import (
     put_back,
 )
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, SECOND
-from distinv.inventory.database.schema import INDEXES_SINCE
 from distinv.transport.api import Address
 from distinv.wire.events import Notice
-from distinv.wire.frame import PROTOCOL_VERSIONS, common_protocol, mismatch
+from distinv.wire.frame import common_protocol, mismatch
 from distinv.wire.messages import ServerInfo, StatusReply
 from distinv.wire.shared_limits import LimitUse
+from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 
 @frozen
@@ -504,7 +504,7 @@ def _unfinished_upgrade(replies: Sequence[StatusReply]) -> list[Finding]:
         old = [reply.name for reply in replies if not reply.protocol]
         reasons = [f"{name} runs an earlier release; upgrade it" for name in old]
     effect = f"the cluster still uses protocol {protocol}, so newer features are unavailable"
-    if protocol < INDEXES_SINCE:
+    if protocol < Since.INDEXES:
         effect += " and the number of idempotency keys is limited"
     return [warning(f"{effect}: {'. '.join(reasons)}")] if reasons else []
 

@@ -14,8 +14,9 @@ from __future__ import annotations
 from distinv.config import Timing
 from distinv.entry import NodeId
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.mark import MARKS_SINCE, decode_mark_untrusted
+from distinv.wire.mark import decode_mark_untrusted
 from distinv.wire.messages import HistoryAnswer, HistoryQuery
+from distinv.wire.versions import Since
 
 TIMEOUT_DOUBLINGS_MAX = 4
 
@@ -76,7 +77,7 @@ class HistoryCheck:
         allowed = (
             not self._mark
             or self._holder == (server, self._endpoint.boot_of(server))
-            or 0 < self._endpoint.protocol_of(server) < MARKS_SINCE
+            or 0 < self._endpoint.protocol_of(server) < Since.MARKS
         )
         if allowed and (self._asked is not None or self.undecided):
             self.restart()

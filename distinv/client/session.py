@@ -59,11 +59,10 @@ from distinv.wire.messages import (
     StatusReply,
     StatusRequest,
 )
+from distinv.wire.versions import Since
 
 NOTICES_MAX = 16
 """Maximum number of buffered notices. Any further notices are dropped."""
-GOODBYE_SINCE = 3
-"""Protocol version that introduced `Goodbye`."""
 
 
 class ClientSession:
@@ -300,7 +299,7 @@ class ClientSession:
     def goodbye(self, now: int) -> list[tuple[Address, bytes]]:
         """Return a closing client's final datagrams, which tell the servers to stop sending."""
         for server in self.servers:
-            if self._endpoint.protocol_of(server.node) >= GOODBYE_SINCE:
+            if self._endpoint.protocol_of(server.node) >= Since.GOODBYE:
                 self._endpoint.send_now(server.node, encode(Goodbye()), now)
         self._endpoint.acknowledge_all(now)
         return self._endpoint.flush(now)

@@ -10,25 +10,18 @@ from distinv.core.bootstrap import BootstrapAction, LogMessage, Persist, SendOff
 from distinv.core.events import BeaconSeen, Bootstrapped, Send
 from distinv.core.follower import Follower
 from distinv.core.replica import Replica
-from distinv.entry import (
-    NO_BALLOT,
-    ORIGIN,
-    EntryKind,
-    NodeId,
-    VoterSet,
-    encode_voters,
-    make_entry,
-)
+from distinv.entry import NO_BALLOT, ORIGIN, EntryKind, NodeId, VoterSet, encode_voters, make_entry
 from distinv.storage.api import BootstrapRecord
 from distinv.wire.messages import BootstrapOffer, BootstrapReply, Join
-from distinv.wire.shared_limits import LIMITS_REPORTED_SINCE, encode_limits
+from distinv.wire.shared_limits import encode_limits
+from distinv.wire.versions import Since
 
 
 def on_beacon(node: Replica, event: BeaconSeen) -> None:
     beacon = event.beacon
     if beacon.cluster_name != node.cluster_name or event.source == node.self_id:
         return
-    if beacon.newest_protocol >= LIMITS_REPORTED_SINCE and beacon.limits != encode_limits(
+    if beacon.newest_protocol >= Since.LIMITS_REPORTED and beacon.limits != encode_limits(
         node.limits
     ):
         if node.bootstrap is not None:

@@ -56,7 +56,6 @@ from distinv.core.leader import Leader
 from distinv.core.protocols import Holdout
 from distinv.core.replica import Replica, Role
 from distinv.entry import NO_BALLOT, Ballot, NodeId
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import (
     Append,
     AppendAck,
@@ -82,6 +81,7 @@ from distinv.wire.messages import (
     SnapshotNeeded,
     TransferRequest,
 )
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 
 class Node(Replica):

@@ -24,8 +24,8 @@ from distinv.core.quorum import Membership
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.storage.api import IdentityRecord, Recovered
 from distinv.transport.api import Address
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import LogStatus, ServerInfo
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 _DEAD_DISK = 10
 """A disk is considered dead after this multiple of `disk_stall_us`. An SD card or a rebuilding RAID

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from distinv.core.protocols import Holdout
 from distinv.core.replica import Replica
 from distinv.entry import KIND_SINCE, EntryKind, NodeId
-from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 if TYPE_CHECKING:  # The leader imports this module.
     from distinv.core.leader import Leader

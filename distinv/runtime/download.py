@@ -45,9 +45,10 @@ from distinv.runtime.restore import (
     reporting_os_errors,
     summarize,
 )
-from distinv.server.snapshot_fetch import PIPELINING_SINCE, SnapshotFetch
+from distinv.server.snapshot_fetch import SnapshotFetch
 from distinv.server.snapshot_window import PIECES_PER_CHUNK, WINDOW_CHUNKS
 from distinv.wire.messages import SnapshotPart, StatusReply
+from distinv.wire.versions import Since
 
 _TRIES = 3
 """Maximum number of attempts with a server that falls silent and then comes back."""
@@ -212,7 +213,7 @@ class _Download:
     async def _fetch(self, server: StatusReply, index: int) -> SnapshotHead:
         """Receive a snapshot that includes entry `index`. Raises _SenderFailed."""
         channel, node = self._channel, NodeId(server.node)
-        if channel.endpoint.protocol_of(node) in range(1, PIPELINING_SINCE):
+        if channel.endpoint.protocol_of(node) in range(1, Since.PIPELINING):
             raise _SenderFailed(_TOO_OLD)
         report(f"waiting for {server.name} to copy its store")
         fetch = SnapshotFetch(self._sink, channel.timing, channel.limits, lambda _: True)

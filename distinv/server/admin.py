@@ -15,9 +15,10 @@ from distinv.credentials import SEEN, encode_claims, encode_revoked
 from distinv.entry import NodeId
 from distinv.server.context import LeadershipView
 from distinv.server.permissions import Permissions
-from distinv.wire.batch import KEY_DROPS_SINCE, KeyDrop, Revocation
+from distinv.wire.batch import KeyDrop, Revocation
 from distinv.wire.messages import AdminRequest, Answer, Message, QueryFailed
 from distinv.wire.seal import FINGERPRINT_BYTES
+from distinv.wire.versions import Since
 
 RETRY_REASONS = ("not_leader", "no_leader", "not_yet", "overloaded")
 """Rejection reasons that make the client retry. Any other reason is shown to the user."""
@@ -25,9 +26,6 @@ RETRY_REASONS = ("not_leader", "no_leader", "not_yet", "overloaded")
 UNKNOWN = "unknown_server"
 
 _UNRESTRICTED_REQUESTS = ("whoami", "check")
-
-REVOCATIONS_SINCE = 2
-"""First protocol version that allows revocations in the log."""
 
 
 class AdminRequests:
@@ -142,8 +140,8 @@ class AdminRequests:
                 "the key",
                 view,
             )
-        elif max(view.protocol, machine.cluster_settings.protocol) < KEY_DROPS_SINCE:
-            rejection = view.explain_protocol("dropping a key", KEY_DROPS_SINCE)
+        elif max(view.protocol, machine.cluster_settings.protocol) < Since.KEY_DROPS:
+            rejection = view.explain_protocol("dropping a key", Since.KEY_DROPS)
             self.deny(client, request, rejection or "not_yet", view)
         else:
             self.deny(client, request, "not_yet", view)
@@ -165,8 +163,8 @@ class AdminRequests:
             rejection = "the name of the credential is required"
         elif len(request.name) > self._name_chars:
             rejection = f"the name exceeds {self._name_chars} characters"
-        elif protocol < REVOCATIONS_SINCE:
-            rejection = view.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
+        elif protocol < Since.REVOCATIONS:
+            rejection = view.explain_protocol(request.what, Since.REVOCATIONS) or "not_yet"
         elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
             rejection = (
                 f"cannot revoke more names: {len(revoked)} names are already revoked, which is "

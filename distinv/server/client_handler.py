@@ -24,7 +24,6 @@ from distinv.server.forwarding import Forwardable, Forwarder
 from distinv.server.machine import CommandResult, Machine
 from distinv.server.permissions import Permissions
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand
-from distinv.wire.mark import MARKS_SINCE
 from distinv.wire.messages import (
     Answer,
     EndSession,
@@ -37,6 +36,7 @@ from distinv.wire.messages import (
     SessionEnded,
     SessionOpened,
 )
+from distinv.wire.versions import Since
 
 
 class Checked(Protocol):
@@ -464,10 +464,6 @@ class ClientHandler:
 # are sent, so that the replicated state does not depend on the client's version.
 
 
-PERMISSIONS_SINCE = 2
-"""First protocol version in which clients understand the reason `permission_denied`."""
-
-
 class OlderClients:
     def __init__(self, protocol_of: Callable[[NodeId], int]) -> None:
         """`protocol_of` returns the newest protocol that both a client and this server support."""
@@ -477,9 +473,9 @@ class OlderClients:
         """Return the message, converted to this client's protocol version if necessary."""
         kind = type(message)
         if kind is RequestNotAppended and message.reason == "permission_denied":
-            earlier = self._protocol_of(client) < PERMISSIONS_SINCE
+            earlier = self._protocol_of(client) < Since.CLAIMS
             return replace(message, reason="invalid_request") if earlier else message
-        if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= MARKS_SINCE:
+        if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= Since.MARKS:
             return message
         convert = (
             machine.result_for_protocol_2 if kind is Reply else machine.query_result_for_protocol_2

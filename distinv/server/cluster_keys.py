@@ -19,10 +19,10 @@ from distinv.entry import NodeId
 from distinv.errors import ConfigError
 from distinv.server.context import Context
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import KeyAnswer, KeyRequest
 from distinv.wire.seal import PlainSeal
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 
 def make_endpoint(

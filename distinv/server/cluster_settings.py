@@ -18,33 +18,17 @@ from distinv.config import Limits, Timing
 from distinv.core.events import NotAppended
 from distinv.core.sequencer import Sequencer
 from distinv.entry import NO_BALLOT, NodeId
-from distinv.server.admin import REVOCATIONS_SINCE
 from distinv.server.machine import Machine
-from distinv.wire.batch import (
-    KEY_DROPS_SINCE,
-    SWITCHES_SINCE,
-    ClusterSettings,
-    KeyDrop,
-    LogCommand,
-    PluginSwitch,
-    Revocation,
-)
+from distinv.wire.batch import ClusterSettings, KeyDrop, LogCommand, PluginSwitch, Revocation
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
-from distinv.wire.shared_limits import (
-    LIMITS_REPORTED_SINCE,
-    differences,
-    encode_limits,
-    limits_to_log,
-)
-
-CLUSTER_SETTINGS_SINCE = 2
-"""First protocol version that allows cluster settings in the log."""
+from distinv.wire.shared_limits import differences, encode_limits, limits_to_log
+from distinv.wire.versions import Since
 
 _COMMAND_SINCE: dict[type, int] = {
-    Revocation: REVOCATIONS_SINCE,
-    KeyDrop: KEY_DROPS_SINCE,
-    PluginSwitch: SWITCHES_SINCE,
+    Revocation: Since.REVOCATIONS,
+    KeyDrop: Since.KEY_DROPS,
+    PluginSwitch: Since.SWITCHES,
 }
 """The protocol version that must be in effect before each type of command may enter the log."""
 
@@ -77,7 +61,7 @@ class SettingsProposer:
         does not allow the command, it is reported as not appended, and its client retries.
         """
         node, present = self._node, machine.cluster_settings
-        first = present.protocol < CLUSTER_SETTINGS_SINCE
+        first = present.protocol < Since.CLUSTER_SETTINGS
         may_change = first or node.may_change_settings
         required = max([_COMMAND_SINCE.get(type(each), 0) for each in commands], default=0)
         newest = node.cluster_protocol if may_change else 0
@@ -88,7 +72,7 @@ class SettingsProposer:
             early = [each for each in commands if _COMMAND_SINCE.get(type(each), 0) > protocol]
             node.emit(NotAppended(tuple(early), "no_leader"))
             commands = [each for each in commands if each not in early]
-        if not node.serving or protocol < CLUSTER_SETTINGS_SINCE:
+        if not node.serving or protocol < Since.CLUSTER_SETTINGS:
             return commands
         wanted = ClusterSettings(protocol, limits_to_log(self._limits, protocol, present.limits))
         if wanted == present and protocol == node.protocol:  # This server supports nothing newer.
@@ -129,7 +113,7 @@ class OtherLimits:
         present = incoming.fresh or incoming.known
         if not present and self._endpoint.connected(peer):
             return  # The beacon is from an earlier process.
-        if beacon.limits == self._own or beacon.newest_protocol < LIMITS_REPORTED_SINCE:
+        if beacon.limits == self._own or beacon.newest_protocol < Since.LIMITS_REPORTED:
             self.servers.pop(peer, None)
             return
         if peer not in self.servers and len(self.servers) >= self._max_servers:

@@ -12,9 +12,7 @@ from distinv.entry import NodeId
 from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
 from distinv.wire.messages import Answer, NoopRequest, QueryFailed
-
-NOOP_REQUESTS_SINCE = 3
-"""First protocol version in which a follower can ask its leader for a no-op."""
+from distinv.wire.versions import Since
 
 
 class CommitChecks:
@@ -78,7 +76,7 @@ class CommitChecks:
             return False
         if node.leader == node.self_id:
             context.step(events.AppendNoop(), now)
-        elif context.endpoint.protocol_of(node.leader) >= NOOP_REQUESTS_SINCE:
+        elif context.endpoint.protocol_of(node.leader) >= Since.NOOP_REQUESTS:
             context.send(node.leader, NoopRequest(), now)
         else:
             return False

@@ -19,8 +19,8 @@ from distinv.entry import Entry, NodeId
 from distinv.multicast.api import MulticastFactory
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import ORDERED
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 
 @define

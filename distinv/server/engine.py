@@ -34,7 +34,7 @@ from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
 from distinv.server.client_handler import CheckCommand, OlderClients
-from distinv.server.cluster_settings import CLUSTER_SETTINGS_SINCE, SettingsProposer
+from distinv.server.cluster_settings import SettingsProposer
 from distinv.server.context import Context, LeadershipView, Settings, plugin_random
 from distinv.server.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.effects import Effects
@@ -56,6 +56,7 @@ from distinv.wire.bundles import encode_bundled
 from distinv.wire.codec import decode_untrusted
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.keyring import Keyring
+from distinv.wire.versions import Since
 
 
 class Turn(msgspec.Struct, frozen=True):
@@ -408,7 +409,7 @@ class Engine:
         context, endpoint, convert = self._context, self.endpoint, self._older_clients.convert
         for (client, kind), run in groupby(responses, lambda each: (each[0], type(each[1]))):
             protocol = endpoint.protocol_of(client)
-            if kind is messages.Reply and protocol >= messages.BUNDLES_SINCE:
+            if kind is messages.Reply and protocol >= Since.BUNDLES:
                 replies = tuple([reply for _, reply in run])
                 for body in encode_bundled(messages.Replies, replies, protocol, context.limits):
                     endpoint.send(client, body, now)
@@ -537,7 +538,7 @@ class Engine:
             address = without_zone(self.endpoint.address_of(leader))
         protocol, recorded = node.cluster_protocol, self.machine.cluster_settings.protocol
         settled = max(protocol, recorded) >= node.protocol
-        discovering = CLUSTER_SETTINGS_SINCE <= recorded < protocol and not node.may_change_settings
+        discovering = Since.CLUSTER_SETTINGS <= recorded < protocol and not node.may_change_settings
         self.client_handler.view = LeadershipView(
             node.serving,
             getattr(node.role, "transferring", False),

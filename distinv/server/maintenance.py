@@ -13,9 +13,10 @@ from distinv.errors import StorageError
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context
 from distinv.server.machine import Machine
-from distinv.server.snapshot_fetch import PIPELINING_SINCE, SnapshotFetch, SnapshotSink
+from distinv.server.snapshot_fetch import SnapshotFetch, SnapshotSink
 from distinv.server.snapshot_sender import SnapshotSender, SnapshotSource
 from distinv.wire.messages import ServerInfo, SnapshotPart, SnapshotPull
+from distinv.wire.versions import Since
 
 
 class Maintenance:
@@ -45,7 +46,7 @@ class Maintenance:
             snapshot_sink,
             timing,
             limits,
-            lambda node: endpoint.protocol_of(node) >= PIPELINING_SINCE,
+            lambda node: endpoint.protocol_of(node) >= Since.PIPELINING,
         )
         self._failures: dict[NodeId, str] = {}
         """The servers that could not provide a snapshot in the current fetch, with the reasons."""

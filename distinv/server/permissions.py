@@ -14,12 +14,10 @@ from distinv.credentials import Claims, decode_claims
 from distinv.entry import NodeId
 from distinv.server.machine import Machine
 from distinv.wire.batch import opened_at
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import Request
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 SECOND_US = 1_000_000
-CLAIMS_SINCE = 2
-"""First protocol version in which servers check `Request.claims`."""
 
 _UNKNOWN_CLAIMS = Claims("?", 0, 0, ())
 """Stand-in for claims that cannot be decoded, such as those of a newer release. It permits
@@ -39,7 +37,7 @@ class Permissions:
         self,
         machine: Machine,
         log_time_us: Callable[[], int],
-        protocol_of: Callable[[NodeId], int] = lambda server: PROTOCOL_VERSIONS[1],
+        protocol_of: Callable[[NodeId], int] = lambda server: NEWEST_PROTOCOL,
     ) -> None:
         """`protocol_of` returns the newest protocol that both a peer and this server support."""
         self.machine = machine
@@ -67,7 +65,7 @@ class Permissions:
 
     def knows_claims(self, server: NodeId) -> bool:
         """Return whether `server` is new enough to check the permissions of forwarded requests."""
-        return self._protocol_of(server) >= CLAIMS_SINCE
+        return self._protocol_of(server) >= Since.CLAIMS
 
     def claims_of(self, client: NodeId, passed_on: bytes) -> Claims | None:
         """Return a client's claims. For a forwarded request, the claims are decoded from

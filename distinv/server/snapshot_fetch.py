@@ -17,9 +17,6 @@ from distinv.entry import NodeId, SnapshotHead
 from distinv.server.snapshot_window import SnapshotWindow
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
-PIPELINING_SINCE = 3
-"""First protocol version in which a sender honors `SnapshotPull.size` and accepts bursts."""
-
 
 class SnapshotSink(Protocol):
     """Storage for the chunks of a snapshot until it is complete."""
@@ -54,7 +51,7 @@ class SnapshotFetch:
         limits: Limits,
         pipelines: Callable[[NodeId], bool] = lambda _: False,
     ) -> None:
-        """`pipelines` returns whether a server supports protocol `PIPELINING_SINCE`."""
+        """`pipelines` returns whether a server supports protocol `Since.PIPELINING`."""
         self._pipelines = pipelines
         self._sink = snapshot_sink
         self._timing = timing

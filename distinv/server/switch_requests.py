@@ -20,8 +20,9 @@ from distinv.entry import NodeId
 from distinv.server.admin import AdminRequests
 from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
-from distinv.wire.batch import SWITCHES_SINCE, PluginSwitch
+from distinv.wire.batch import PluginSwitch
 from distinv.wire.messages import AdminRequest, Answer, PluginList, PluginQuery
+from distinv.wire.versions import Since
 
 BUILT_IN = PluginList(("bully", "ring"), ("fanout", "group"))
 """The plugins of every server that can read a switch."""
@@ -86,8 +87,8 @@ class SwitchRequests:
         if not (switch.election or switch.multicast):
             return "name an election, a multicast, or both"
         recorded = self._client_handler.permissions.machine.cluster_settings.protocol
-        if max(view.protocol, recorded) < SWITCHES_SINCE:
-            return view.explain_protocol("a switch", SWITCHES_SINCE) or _RETRY
+        if max(view.protocol, recorded) < Since.SWITCHES:
+            return view.explain_protocol("a switch", Since.SWITCHES) or _RETRY
         return ""
 
     def _check_voters(self, switch: PluginSwitch, now: int) -> str | None:
@@ -104,7 +105,7 @@ class SwitchRequests:
             if now >= self._ask_at:
                 self._ask_at = now + context.timing.retry_us
                 for voter in awaited:
-                    if context.endpoint.protocol_of(voter) >= SWITCHES_SINCE:
+                    if context.endpoint.protocol_of(voter) >= Since.SWITCHES:
                         context.send(voter, PluginQuery(), now)
             return None if now < self._give_up_at else _RETRY
         lists = {node.self_id: self._own} | {voter: self._lists[voter] for voter in reached}

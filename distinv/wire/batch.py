@@ -75,17 +75,11 @@ class KeyDrop(msgspec.Struct, frozen=True, array_like=True, tag=6):
     fingerprint: bytes
 
 
-KEY_DROPS_SINCE = 3
-
-
 class PluginSwitch(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """Select the election and the multicast of all servers. An empty name keeps the current one."""
 
     election: str = ""
     multicast: str = ""
-
-
-SWITCHES_SINCE = 3
 
 
 class Chosen(msgspec.Struct, frozen=True, array_like=True):
@@ -133,7 +127,6 @@ def session_id(index: int, offset: int) -> int:
     return (index << OFFSET_BITS) | offset
 
 
-UNIQUE_SESSIONS_SINCE = 3
 _UNIQUE = 1 << 62
 _HASH_BITS = 20
 

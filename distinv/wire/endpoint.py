@@ -32,7 +32,6 @@ from distinv.wire.frame import (
     DATA_BYTES,
     DATAGRAM_BYTES_MAX,
     HEADER_BYTES,
-    PROTOCOL_VERSIONS,
     VERSION,
     WRONG_KEY,
     Chunk,
@@ -60,6 +59,7 @@ from distinv.wire.path import (
 from distinv.wire.peer import Peer
 from distinv.wire.preference import Strangers, compare
 from distinv.wire.seal import Opener, PlainSeal, Seal
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 PAYLOAD_BYTES_MIN = 576
 """Minimum datagram size that a transport must support; fits the longest acknowledgement."""

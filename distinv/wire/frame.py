@@ -19,16 +19,11 @@ import msgspec
 
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 MAGIC = b"dI"
 VERSION = 1
 """Version of the datagram layout defined in this module."""
-PROTOCOL_VERSIONS = (1, 3)
-"""The oldest and newest protocol version (of messages and log entries) that this process supports.
-
-Two processes use the newest version that both support, and cannot communicate if there is none.
-"Versions" in docs/protocol.md lists the changes in each version.
-"""
 WRONG_KEY = 1
 """Header flag for reporting a key mismatch.
 

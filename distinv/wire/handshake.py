@@ -20,8 +20,9 @@ from __future__ import annotations
 from enum import Enum, auto
 from random import Random
 
-from distinv.wire.frame import PROTOCOL_VERSIONS, Hello, common_protocol, encode_hello
+from distinv.wire.frame import Hello, common_protocol, encode_hello
 from distinv.wire.seal import ReplayWindow
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 _RETIRED_KEPT = 4
 """Number of a peer's earlier boot ids that are remembered, to detect duplicate peer ids."""

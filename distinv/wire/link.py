@@ -42,7 +42,6 @@ from distinv.config import Limits, Timing
 from distinv.wire.events import Stats
 from distinv.wire.frame import (
     DATA_BYTES,
-    PROTOCOL_VERSIONS,
     RANGES_MAX,
     Ack,
     Announce,
@@ -54,6 +53,7 @@ from distinv.wire.frame import (
     room_after,
 )
 from distinv.wire.stream import StreamReader, StreamWriter
+from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 WINDOW_FLOOR_SEGMENTS = 4
 """The byte window never shrinks below this many segments."""
@@ -68,8 +68,6 @@ _WINDOW_STEP_DIVISOR = 16
 """Each ack restores 1/16 of the full window, so a halved window recovers after eight acks."""
 EXTENDED_WINDOWS = 6
 """On a long path, the window grows to at most this multiple of its size in bytes and segments."""
-EXTENSION_SINCE = 3
-"""First protocol version in which a receiver accepts the segments of an extended window."""
 _LONG_PATH_US = 15_000
 """Round-trip time from which the window is extended. Below it, the default allows 17 MB/s."""
 _MIN_SPLIT_DIVISOR = 4
@@ -323,7 +321,7 @@ class LinkSender:
         extension, limits = self._extension_bytes, self._limits
         if sample_us > self._shortest_us * 5 // 4 + self._timing.link_ack_us:
             extension -= acknowledged_bytes // 2
-        elif self._stream.waiting_bytes and self._protocol() >= EXTENSION_SINCE:
+        elif self._stream.waiting_bytes and self._protocol() >= Since.EXTENDED_WINDOW:
             extension += acknowledged_bytes
         most = min(EXTENDED_WINDOWS * limits.link_window_bytes, limits.link_reorder_bytes)
         self._extension_bytes = max(0, min(extension, most - limits.link_window_bytes))

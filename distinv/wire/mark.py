@@ -13,8 +13,6 @@ from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta
 
-MARKS_SINCE = 3
-"""First protocol version that supports history marks."""
 HASH_PREFIX_BYTES = 8
 
 _LAYOUT = Struct(f">Q{HASH_PREFIX_BYTES}sQII")

@@ -23,9 +23,9 @@ from distinv._util.field_types import (
     Text,
 )
 from distinv.entry import Ballot, Entry, Position, SnapshotHead, VoterSet
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.mark import EncodedMark
 from distinv.wire.shared_limits import Limit, LimitUse
+from distinv.wire.versions import NEWEST_PROTOCOL, PROTOCOL_VERSIONS, Since
 
 _MANY = Meta(max_length=ITEMS_MAX)
 
@@ -63,8 +63,8 @@ class Beacon(_Message, frozen=True, tag=2):
     Empty if the sender is waiting to join an existing cluster.
     """
     oldest_protocol: Number = PROTOCOL_VERSIONS[0]
-    newest_protocol: Number = PROTOCOL_VERSIONS[1]
-    """Range of supported protocol versions; see `distinv.wire.frame.PROTOCOL_VERSIONS`."""
+    newest_protocol: Number = NEWEST_PROTOCOL
+    """Range of supported protocol versions; see `distinv.wire.versions.PROTOCOL_VERSIONS`."""
     role: Text = ""
     """The sender's role: "leader", "follower", "learner", "candidate" or "blank" (uninitialized).
 
@@ -300,7 +300,7 @@ class HeartbeatAck(_Message, frozen=True, tag=21):
     commit: Number
     round: Number
     clock_us: Number
-    protocol: Number = PROTOCOL_VERSIONS[1]
+    protocol: Number = NEWEST_PROTOCOL
     """The newest protocol version that the sender supports."""
     abstains: bool = False
     """Whether the sender was removed on request, and so must not be promoted automatically."""
@@ -472,8 +472,7 @@ class Reply(_Message, frozen=True, tag=53):
     """
 
 
-BUNDLES_SINCE = 3
-"""Protocol version that introduced `Requests` and `Replies`."""
+BUNDLES_SINCE = Since.BUNDLES
 BUNDLE_BYTES = 8 << 10
 """Maximum size of a bundle. It is small, because the receiver cannot start on a partial one."""
 _BUNDLED = Meta(max_length=BUNDLE_BYTES // 4)  # No message is shorter than four bytes.

@@ -10,6 +10,7 @@ from attrs import evolve, fields
 
 from distinv._util.field_types import Number, Text
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits, SharedLimits
+from distinv.wire.versions import Since
 
 
 class Limit(NamedTuple):
@@ -29,11 +30,6 @@ class LimitUse(NamedTuple):
     maximum: Number
 
 
-LIMITS_REPORTED_SINCE = 2
-"""First protocol version in which servers report their limits.
-
-The limits of older servers are unknown.
-"""
 _FIELDS = fields(SharedLimits)
 
 
@@ -44,7 +40,7 @@ def encode_limits(limits: SharedLimits, protocol: int = 2) -> tuple[Limit, ...]:
     Before protocol 3, `keys_max` defaulted to one million, so for those protocols that value is
     omitted too. Beacons always use protocol 2 for their limits.
     """
-    if protocol < 3 and limits.keys_max == KEYS_MAX_BEFORE_PROTOCOL_3:
+    if protocol < Since.INDEXES and limits.keys_max == KEYS_MAX_BEFORE_PROTOCOL_3:
         limits = evolve(limits, keys_max=NO_KEY_LIMIT)
     values = [getattr(limits, field.name) for field in _FIELDS]
     return tuple(

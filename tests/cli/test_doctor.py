@@ -16,8 +16,9 @@ from distinv.entry import Ballot, NodeId
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.events import Notice
-from distinv.wire.frame import PROTOCOL_VERSIONS, mismatch
+from distinv.wire.frame import mismatch
 from distinv.wire.messages import DiskSpace, KeyInUse, KeyUser, LogStatus, ServerInfo, StatusReply
+from distinv.wire.versions import NEWEST_PROTOCOL, PROTOCOL_VERSIONS
 
 NAMES = {1: "north", 2: "south", 3: "east", 4: "west"}
 VOTERS = (1, 2, 3)
@@ -414,7 +415,7 @@ def test_key_mismatch_is_not_a_problem_if_the_cluster_is_healthy() -> None:
 
 def test_doctor_reports_a_protocol_version_mismatch() -> None:
     """The mismatch is detected from a beacon or from a failed handshake."""
-    later = (PROTOCOL_VERSIONS[1] + 1, PROTOCOL_VERSIONS[1] + 2)
+    later = (NEWEST_PROTOCOL + 1, NEWEST_PROTOCOL + 2)
     (problem,) = extra_findings(servers=(seen_server(4, speaks=later),))
     assert problem.text == (
         "no protocol version in common with 10.0.0.9:4004: "

@@ -20,8 +20,8 @@ from distinv.entry import Ballot, Entry, NodeId
 from distinv.storage.api import Record
 from distinv.storage.memory import MemoryStorage
 from distinv.wire.batch import LogCommand
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import Append, PullReply
+from distinv.wire.versions import NEWEST_PROTOCOL, PROTOCOL_VERSIONS
 
 if TYPE_CHECKING:
     from core_harness import CoreCluster
@@ -34,7 +34,7 @@ class Server:
     cluster: CoreCluster
     id: NodeId
     expect: int = 0
-    protocol: int = PROTOCOL_VERSIONS[1]
+    protocol: int = NEWEST_PROTOCOL
     """Newest protocol version that the server supports. A change takes effect at the next start."""
     storage: MemoryStorage = Factory(MemoryStorage)
     sync_us: int = 100

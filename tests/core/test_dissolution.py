@@ -24,8 +24,8 @@ from distinv.entry import (
     decode_successor,
 )
 from distinv.storage.api import BaseRecord, BootstrapRecord
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import AppendAck, Beacon, Heartbeat, HeartbeatAck
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 LOWER, HIGHER = CLUSTER_ID - 1, CLUSTER_ID + 1
 
@@ -153,7 +153,7 @@ def test_queued_command_prevents_dissolution() -> None:
 
 def test_dissolution_waits_for_servers_of_an_older_release(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster, leader = settled()
-    monkeypatch.setitem(KIND_SINCE, EntryKind.DISSOLVED, PROTOCOL_VERSIONS[1] + 1)
+    monkeypatch.setitem(KIND_SINCE, EntryKind.DISSOLVED, NEWEST_PROTOCOL + 1)
     meet(leader)
     cluster.run(1_000)
     assert EntryKind.DISSOLVED not in kinds(leader)

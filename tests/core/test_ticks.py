@@ -10,7 +10,7 @@ from test_dissolution import is_over, meet
 from distinv.core import events
 from distinv.entry import KIND_SINCE, Entry, EntryKind
 from distinv.wire.batch import decode_batch
-from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 
 def settled() -> tuple[CoreCluster, Server]:
@@ -81,7 +81,7 @@ def test_only_a_serving_leader_appends_ticks() -> None:
 def test_tick_respects_the_version_gate(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setitem(KIND_SINCE, EntryKind.COMMANDS, PROTOCOL_VERSIONS[1] + 1)
+    monkeypatch.setitem(KIND_SINCE, EntryKind.COMMANDS, NEWEST_PROTOCOL + 1)
     _, leader = settled()
     assert appended(leader, events.Tick(EPOCH_US)) == []
 

@@ -11,11 +11,11 @@ from distinv.core import events
 from distinv.core.protocols import Holdout, Protocols, ReportedVersion
 from distinv.entry import KIND_SINCE, Ballot, Entry, EntryKind, NodeId, make_entry
 from distinv.errors import UpgradeNeeded
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import Append, HeartbeatAck, Pull, PullReply
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
-NEXT = PROTOCOL_VERSIONS[1] + 1
+NEXT = NEWEST_PROTOCOL + 1
 """The protocol version of the next release."""
 LATER = 250
 """An entry kind that no release knows."""
@@ -219,12 +219,12 @@ def test_server_does_not_start_on_a_log_of_a_newer_release() -> None:
 
 def test_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
     cluster = CoreCluster()
-    cluster[1].step(events.ProtocolReported(C, PROTOCOL_VERSIONS[1]))
+    cluster[1].step(events.ProtocolReported(C, NEWEST_PROTOCOL))
     assert cluster[1].node.holdouts() == (), "only a leader reports holdouts"
     cluster[3].crash()
     leader = cluster.elect(1)
     cluster.run(2_000)
-    assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
+    assert leader.node.cluster_protocol == NEWEST_PROTOCOL
     assert leader.node.holdouts() == (("s3", leader.node.protocol, False),), "it is unconfirmed"
     assert not leader.node.protocol_confirmed
 
@@ -245,7 +245,7 @@ def test_protocol_of_a_client_is_ignored() -> None:
     cluster[1].step(events.ProtocolReported(NodeId(99), 1))
     leader = cluster.elect(1)
     cluster.settle()
-    assert leader.node.cluster_protocol == PROTOCOL_VERSIONS[1]
+    assert leader.node.cluster_protocol == NEWEST_PROTOCOL
 
 
 def test_full_protocol_table_evicts_the_least_recently_seen_learner() -> None:

@@ -16,7 +16,7 @@ from distinv.api import calls
 from distinv.api.values import rejection_error
 from distinv.errors import InsufficientStock, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import SCHEMA_VERSION, TABLES_VERSION
+from distinv.inventory.database.schema import TABLES_VERSION
 from distinv.inventory.protocol import rejections
 from distinv.inventory.protocol.compatibility import outcome_for_protocol_2
 from distinv.inventory.protocol.outcomes import (
@@ -30,6 +30,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason, message_of, reason_of
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
+from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_VERSION
 
 NEW_EMOJI = "\U0001fae8"
 """A Unicode 15 emoji, which `repr` escapes before Python 3.12 and prints as is since then."""
@@ -169,7 +170,7 @@ def test_protocol_version_is_persisted_and_sets_the_schema_version(tmp_path: Pat
     assert StateMachine.from_snapshot(data, snapshot.head).cluster_settings == ClusterSettings(2)
     snapshot.close()
     log.machine = reopened
-    log.append(ClusterSettings(3))
+    log.append(ClusterSettings(NEWEST_PROTOCOL))
     reopened.close()
     assert version_of(path) == SCHEMA_VERSION
 
@@ -185,5 +186,5 @@ def test_standalone_store_uses_the_newest_protocol(tmp_path: Path) -> None:
     with InventoryStore(tmp_path / "store.db") as store:
         with pytest.raises(Exception, match=r"There is no item 'A': create it"):
             store.ship({"A": 1})
-        assert store.machine.cluster_settings.protocol == 3
+        assert store.machine.cluster_settings.protocol == NEWEST_PROTOCOL
     assert version_of(tmp_path / "store.db") == SCHEMA_VERSION

@@ -20,8 +20,8 @@ from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.model import Change, Progress
 from distinv.testing.reference.model import Operation, ReferenceModel, build, plain
 from distinv.wire.batch import ClusterSettings, SessionCommand
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import encode_limits as shared_limits
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 FORGETFUL = evolve(LIMITS, levels_cached=2, store_ahead_rows=1, session_kept_us=10**15)
 LAZY = evolve(FORGETFUL, levels_cached=200_000, store_ahead_rows=500)
@@ -92,7 +92,7 @@ def check_side_activities(batches: list[Batch]) -> None:
     log, busy, model = Log(limits=LAZY), StateMachine(limits=FORGETFUL), ReferenceModel(LIMITS)
     log.set_voters()
     # The model follows the rules of the newest protocol.
-    log.append(ClusterSettings(PROTOCOL_VERSIONS[1], shared_limits(LAZY)))
+    log.append(ClusterSettings(NEWEST_PROTOCOL, shared_limits(LAZY)))
     session, number = log.open(), 0
     log.replay(busy)
     for commands, seconds, then in batches:

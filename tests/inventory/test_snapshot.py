@@ -21,9 +21,9 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database import file
 from distinv.inventory.database import snapshot as inventory_snapshot
-from distinv.inventory.database.schema import SCHEMA_VERSION
 from distinv.inventory.database.snapshot import Snapshot, install_snapshot, verify_snapshot
 from distinv.inventory.protocol.outcomes import Accepted
+from distinv.wire.versions import SCHEMA_VERSION
 
 SKUS = [f"sku-{number:03}" for number in range(200)]
 KEYED = calls.receive({"sku-000": 7}, idempotency_key="k")

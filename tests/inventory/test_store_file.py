@@ -21,7 +21,8 @@ from distinv.config import Limits
 from distinv.entry import NO_BALLOT, EntryKind, Position, Voter, VoterSet
 from distinv.errors import InsufficientStock, InvalidRequest, StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import OLDEST_READ, SCHEMA_VERSION, TABLES_VERSION
+from distinv.inventory.database.schema import OLDEST_READ, TABLES_VERSION
+from distinv.wire.versions import SCHEMA_VERSION
 
 
 def busy_log(machine: StateMachine, flush_every: int) -> Log:

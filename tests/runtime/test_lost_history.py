@@ -25,7 +25,6 @@ from distinv import (
 )
 from distinv.api.backend import backend_of
 from distinv.cli.diagnosis import diagnose
-from distinv.inventory.apply import entries
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.state.numbering import count_back, is_lost, with_skip
 from distinv.runtime import driver
@@ -39,6 +38,7 @@ from distinv.testing.clock import loop_time
 from distinv.testing.cluster import CutNetwork, MemoryServer, quick
 from distinv.testing.server_process import wait_until
 from distinv.transport.memory import MemoryNetwork
+from distinv.wire.versions import Since
 
 pytestmark = pytest.mark.anyio
 
@@ -157,7 +157,7 @@ class TestSharedLog:
         """Protocol 2 servers send no marks, and a session's id is its position in the log."""
         monkeypatch.setattr(Histories, "marked", lambda self, messages: messages)
         monkeypatch.setattr(Histories, "mark", lambda self: b"")
-        monkeypatch.setattr(entries, "UNIQUE_SESSIONS_SINCE", 99)
+        monkeypatch.setattr(Since, "UNIQUE_SESSIONS", 99)
         async with shop() as (site, service), AsyncExitStack() as stack:
             backup = copy_of(service)
             tills = [await stack.enter_async_context(site.client(name="till")) for _ in range(9)]

@@ -31,6 +31,7 @@ from distinv.wire.batch import (
     encode_batch,
 )
 from distinv.wire.messages import Answer, OpenSession, Reply, RequestNotAppended
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 OPEN = OpenCommand(5, "till")
 BALLOT = Ballot(1, 7)
@@ -128,8 +129,8 @@ def test_settings_entry_precedes_first_command() -> None:
         server.engine.client_handler.on_open(NodeId(99), OpenSession(nonce, "till", 1))
         server.wake()
         network.run(100_000)
-    assert batches(server) == [(ClusterSettings(3), OPEN), (OpenCommand(6, "till"),)]
-    assert server.engine.machine.cluster_settings == ClusterSettings(3)
+    assert batches(server) == [(ClusterSettings(NEWEST_PROTOCOL), OPEN), (OpenCommand(6, "till"),)]
+    assert server.engine.machine.cluster_settings == ClusterSettings(NEWEST_PROTOCOL)
 
 
 def test_no_reply_is_sent_if_cluster_settings_cannot_be_appended() -> None:

@@ -10,9 +10,9 @@ from distinv.client.open_calls import Completion
 from distinv.core.events import Effect, Event
 from distinv.core.node import Node
 from distinv.errors import InvalidRequest
-from distinv.server import commit_checks
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.messages import Append
+from distinv.wire.versions import Since
 
 
 def check(cluster: VirtualCluster) -> Completion:
@@ -70,7 +70,7 @@ def test_commit_check_works_through_a_follower(
     cluster.blocked.add((cluster.till.address, leader.address))
     cluster.put_mugs()
     if leader_is_old:
-        monkeypatch.setattr(commit_checks, "NOOP_REQUESTS_SINCE", 255)
+        monkeypatch.setattr(Since, "NOOP_REQUESTS", 255)
     assert type(check(cluster).error) is (InvalidRequest if leader_is_old else type(None))
 
 
@@ -91,7 +91,7 @@ def test_monitor_detects_stall_in_idle_cluster(
 
 def test_follower_detects_missing_entries_from_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
     """An older leader cannot be asked for a no-op, so the follower relies on heartbeats."""
-    monkeypatch.setattr(commit_checks, "NOOP_REQUESTS_SINCE", 255)
+    monkeypatch.setattr(Since, "NOOP_REQUESTS", 255)
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()

@@ -20,10 +20,10 @@ from distinv.entry import NodeId
 from distinv.errors import VersionMismatch
 from distinv.inventory.protocol import commands
 from distinv.testing.virtual_hosts import Server
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.messages import AdminRequest, Join, StatusReply
+from distinv.wire.versions import NEWEST_PROTOCOL
 
-NEWEST = PROTOCOL_VERSIONS[1]
+NEWEST = NEWEST_PROTOCOL
 
 
 @pytest.fixture(autouse=True)

@@ -24,6 +24,7 @@ from distinv.server.switch_requests import BUILT_IN
 from distinv.testing.virtual_hosts import ELECTIONS, MULTICASTS, Server
 from distinv.testing.virtual_network import BROADCAST, NO_FAULTS, Faults
 from distinv.wire.messages import AdminRequest
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 
 def broken(context: object) -> NoReturn:
@@ -117,7 +118,7 @@ def test_switch_is_the_first_command_of_a_cluster() -> None:
     cluster = VirtualCluster(3)
     switch(cluster, "ring/group")
     assert in_use(cluster) == ["ring/group"] * 3
-    assert cluster.leader.machine.cluster_settings.protocol == 3
+    assert cluster.leader.machine.cluster_settings.protocol == NEWEST_PROTOCOL
     assert cluster.leader.machine.has_client_data
 
 

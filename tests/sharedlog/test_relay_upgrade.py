@@ -1,4 +1,4 @@
-"""A cluster on a shared log switches to protocol 3 once every running server supports it."""
+"""A cluster on a shared log moves to a new protocol once every running server supports it."""
 
 from contextlib import asynccontextmanager
 from functools import partial
@@ -17,6 +17,7 @@ from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import quick
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 pytestmark = pytest.mark.anyio
 
@@ -31,7 +32,7 @@ def anyio_backend():
 
 @asynccontextmanager
 async def old_shop():
-    """Yield two relays of protocol 2 and a client. A relay that restarts supports protocol 3."""
+    """Yield two relays of protocol 2 and a client. A relay that restarts is upgraded."""
     service = MemoryLogService(lambda: driver.calendar_us())
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 2)))
@@ -59,7 +60,7 @@ async def settings_of(cluster):
 
 async def test_old_operation_enables_the_new_protocol_after_a_rolling_upgrade():
     async with old_shop() as (cluster, client):
-        for number, protocol in enumerate((2, 3)):
+        for number, protocol in enumerate((2, NEWEST_PROTOCOL)):
             await upgrade(cluster, number)
             await anyio.sleep(DISCOVERY_S)
             await client.put_location("shelf")
@@ -96,7 +97,7 @@ async def test_new_protocol_keeps_the_recorded_limits_while_the_relays_disagree(
         await anyio.sleep(DISCOVERY_S)
         for number in range(2):
             await put_location_at(cluster, number, sellable)
-            assert await settings_of(cluster) == ClusterSettings(3)
+            assert await settings_of(cluster) == ClusterSettings(NEWEST_PROTOCOL)
         await upgrade(cluster, 1, **limits)
         await anyio.sleep(DISCOVERY_S)
         await client.put_location("shelf")

@@ -9,6 +9,7 @@ from distinv.server.client_handler import ClientHandler
 from distinv.server.context import LeadershipView
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 
 @pytest.fixture(autouse=True)
@@ -51,7 +52,7 @@ def test_checker_fails_on_a_version_mismatch_if_the_protocol_is_enabled(
         return False
 
     monkeypatch.setattr(ClientHandler, "_acceptable", acceptable)
-    assert "the cluster had already switched to protocol 3" in first_failure()
+    assert f"the cluster had already switched to protocol {NEWEST_PROTOCOL}" in first_failure()
 
 
 def test_checker_fails_if_an_applied_command_reported_a_version_mismatch(

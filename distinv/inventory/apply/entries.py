@@ -21,14 +21,7 @@ from distinv.errors import InvalidRequest, StorageError, TooManyLines, UpgradeNe
 from distinv.inventory.apply.archiving import remove_archived, use_horizon
 from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.connection import StoreConnection
-from distinv.inventory.database.schema import (
-    INDEXES_SINCE,
-    MEMORY,
-    SCHEMA_OF_PROTOCOL,
-    StoreState,
-    add_indexes,
-    read_state,
-)
+from distinv.inventory.database.schema import MEMORY, StoreState, add_indexes, read_state
 from distinv.inventory.database.snapshot import load_snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted, is_from_later_release
 from distinv.inventory.protocol.outcomes import (
@@ -49,7 +42,6 @@ from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables
 from distinv.wire.batch import (
-    UNIQUE_SESSIONS_SINCE,
     CloseSession,
     ClusterSettings,
     KeyDrop,
@@ -62,8 +54,8 @@ from distinv.wire.batch import (
     session_id,
     unique_session_id,
 )
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import are_known, encode_limits, with_shared_limits
+from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_OF_PROTOCOL, Since
 
 
 class Applied(msgspec.Struct, frozen=True, gc=False):
@@ -117,7 +109,7 @@ class EntryApplier:
     def _load(self) -> None:
         database = self._database
         state = read_state(database)
-        if state.protocol >= INDEXES_SINCE and state.indexed_after is None:
+        if state.protocol >= Since.INDEXES and state.indexed_after is None:
             if not database.in_transaction:
                 database.execute("BEGIN IMMEDIATE")
             state = add_indexes(database, state)
@@ -125,7 +117,7 @@ class EntryApplier:
         self.cluster_settings = ClusterSettings(state.protocol, state.limits)
         """The cluster's protocol version and shared limits, as recorded in the log."""
         limits = self._configured
-        if state.protocol > 1:
+        if state.protocol >= Since.CLUSTER_SETTINGS:
             limits = with_shared_limits(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
         """The current limits. `ClusterSettings` entries in the log override the shared limits.
@@ -277,19 +269,19 @@ class EntryApplier:
 
     def _apply_settings(self, settings: ClusterSettings, index: int) -> None:
         """Switch to a new protocol version and new limits. The version never decreases."""
-        if settings.protocol > PROTOCOL_VERSIONS[1] or not are_known(settings.limits):
+        if settings.protocol > NEWEST_PROTOCOL or not are_known(settings.limits):
             raise _upgrade_needed(index)
         if settings.protocol < self.cluster_settings.protocol or settings == self.cluster_settings:
             return
         earlier, self.cluster_settings = self.cluster_settings.protocol, settings
         self._execution.protocol = settings.protocol
         other_limits = with_shared_limits(self.limits, settings.limits) != self.limits
-        if other_limits or earlier < INDEXES_SINCE <= settings.protocol:
-            if earlier >= INDEXES_SINCE:
+        if other_limits or earlier < Since.INDEXES <= settings.protocol:
+            if earlier >= Since.INDEXES:
                 self._keys.pin_expired(self.time_us)
             self._write()
             self._load()  # Rebuild every component with the new limits and tables.
-        if earlier < 2 <= settings.protocol:
+        if earlier < Since.SIGNALS_AT_ONCE <= settings.protocol:
             self._execution.emit_pending_signals()
         self._sessions.shrink()
 
@@ -349,14 +341,12 @@ class EntryApplier:
         """
         limits = (
             self.cluster_settings.limits
-            if self.cluster_settings.protocol > 1
-            else encode_limits(self.limits, numbering.SKIPS_SINCE)
+            if self.cluster_settings.protocol >= Since.CLUSTER_SETTINGS
+            else encode_limits(self.limits, NEWEST_PROTOCOL)
         )
         with self._connection.guard():
             self._changed = True
-            self._apply_settings(
-                ClusterSettings(numbering.SKIPS_SINCE, limits), self.position.index
-            )
+            self._apply_settings(ClusterSettings(NEWEST_PROTOCOL, limits), self.position.index)
             last_ids = self._tables.reservations.rows.last, self._tables.counts.last
             self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, now_us))
 
@@ -366,7 +356,7 @@ class EntryApplier:
         if isinstance(command, OpenCommand):
             name = command.name[: self.limits.name_chars].replace("\0", "")
             session = stamp
-            if self.cluster_settings.protocol >= UNIQUE_SESSIONS_SINCE:
+            if self.cluster_settings.protocol >= Since.UNIQUE_SESSIONS:
                 offset = stamp - session_id(entry.index, 0)
                 session = unique_session_id(entry.index, entry.hash, offset)
             session = self._sessions.open(command.nonce, name, stamp, self.time_us, session)

@@ -10,22 +10,9 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.errors import NotFound, StorageError
-from distinv.inventory.apply import (  # noqa: F401 (they fill APPLY)
-    archiving,
-    holds,
-    operations,
-    reversals,
-    sourcing,
-    stocktake,
-)
+from distinv.inventory.apply import archiving, holds, operations, reversals, sourcing, stocktake  # noqa: F401 (they fill APPLY)
 from distinv.inventory.apply.transaction import APPLY, OperationRejected, Transaction
-from distinv.inventory.protocol.commands import (
-    NO_METADATA,
-    OPERATION_SINCE,
-    ORDERS_SINCE,
-    Command,
-    Metadata,
-)
+from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Command, Metadata
 from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.declarations import require_all
 from distinv.inventory.protocol.hashes import payload_hash
@@ -43,6 +30,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason, Value, code_of, reason_of
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.tables import Tables
+from distinv.wire.versions import Since
 
 require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inventory/apply/")
 
@@ -151,7 +139,7 @@ class Execution:
             len(command.operations) > 1
             or not first.bounded
             or len(getattr(first, "lines", ())) > _FEW_LINES
-            or (first.about.occurred is not None and self.protocol >= ORDERS_SINCE)
+            or (first.about.occurred is not None and self.protocol >= Since.ORDERS)
         )
         transaction = Transaction(
             self._tables,
@@ -184,7 +172,7 @@ class Execution:
             transaction.effects.append((*_KEY_EFFECT, KeyUse(key, payload)))
             self._keys.put(key, self.seq, self.time_us, payload)
         self._tables.ledger.add(self.seq, self.time_us, actor, transaction.effects)
-        if last and self.protocol >= 2:
+        if last and self.protocol >= Since.SIGNALS_AT_ONCE:
             self.emit_pending_signals(last)
         if self._tables.backorders.touched:
             self._signal_ready_backorders()
@@ -265,7 +253,8 @@ class Execution:
         """
         self.seq = max(self.seq, self.skipped_to) + 1
         code = code or code_of(reason)
-        if self.protocol < ORDERS_SINCE:
+        if self.protocol < Since.ORDERS:
             detail = in_protocol_2(detail)  # Sessions store the encoded rejection.
         rejection = CodedRejection(self.seq, self.time_us, code, reason, values, detail, operation)
-        return rejection if self.protocol >= 2 else with_original_message(rejection)
+        is_coded = self.protocol >= Since.CODED_REJECTIONS
+        return rejection if is_coded else with_original_message(rejection)

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from distinv.config import SECOND
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, check_overflow
-from distinv.inventory.protocol.commands import NO_METADATA, ORDERS_SINCE, Kind, Metadata
+from distinv.inventory.protocol.commands import NO_METADATA, Kind, Metadata
 from distinv.inventory.protocol.history import Subject
 from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
 from distinv.inventory.protocol.rejections import Reason
@@ -28,6 +28,7 @@ from distinv.inventory.state.cells import LevelCell
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.side_tables import LastCount
 from distinv.inventory.state.tables import Shift
+from distinv.wire.versions import Since
 
 GRACE_US = 300 * SECOND
 """A movement that is younger than this is never late, so that a slow clock cannot hide a sale."""
@@ -65,7 +66,7 @@ class Timing:
     ) -> None:
         """`moment_of` returns the moment of a level's movement, or is None if none is late."""
         self._transaction = transaction
-        self._moment_of = moment_of if transaction.protocol >= ORDERS_SINCE else None
+        self._moment_of = moment_of if transaction.protocol >= Since.ORDERS else None
 
     @classmethod
     def of(cls, transaction: Transaction, about: Metadata) -> Timing:
@@ -152,7 +153,7 @@ def mark_counted(transaction: Transaction, cell: LevelCell, seq: int, time_us: i
 def withdraw_counts(transaction: Transaction, cells: Iterable[LevelCell], applied_seq: int) -> None:
     """Fall back to the earlier counts, because the command at `applied_seq` is reversed."""
     last_counts = transaction.tables.last_counts
-    for key in map(key_of, cells) if transaction.protocol >= ORDERS_SINCE else ():
+    for key in map(key_of, cells) if transaction.protocol >= Since.ORDERS else ():
         if (before := last_counts.get(key)) is not None and before.applied_seq == applied_seq:
             transaction.add_undo(last_counts.put, key, before)
             last_counts.put(key, before.earlier())
@@ -170,7 +171,7 @@ def revise_open_lines(
 ) -> None:
     """Revise the lines that open stocktakes have for these levels, unless they are superseded."""
     counts, room = transaction.tables.counts, 10 * transaction.limits.lines_per_command
-    if not counts.live or transaction.protocol < ORDERS_SINCE:
+    if not counts.live or transaction.protocol < Since.ORDERS:
         return
     by_location: dict[str, dict[str, LevelCell]] = {}
     for cell in cells:

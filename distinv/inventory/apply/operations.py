@@ -20,7 +20,6 @@ from distinv.inventory.apply.transaction import (
 )
 from distinv.inventory.apply.units import converted_reorder_point, retire_unit
 from distinv.inventory.protocol.commands import (
-    ORDERS_SINCE,
     Adjust,
     DeleteItem,
     DeleteLocation,
@@ -46,6 +45,7 @@ from distinv.inventory.state.cells import (
 )
 from distinv.inventory.state.tables import Shift, Tables
 from distinv.model import MAIN
+from distinv.wire.versions import Since
 
 # --- stock ------------------------------------------------------------------------------------
 
@@ -95,7 +95,7 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
     delta = operation.quantity - cell.on_hand
     check_available([(cell, -delta)])
     counted = None
-    if operation.about.reason == "count" and transaction.protocol >= ORDERS_SINCE:
+    if operation.about.reason == "count" and transaction.protocol >= Since.ORDERS:
         counted = Counted(count_time(transaction, operation.about))
         mark_counted(transaction, cell, transaction.seq, counted.time_us)
     transaction.record(operation.kind, operation.about, [(cell, delta, 0, 0)], counted)

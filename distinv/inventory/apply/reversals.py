@@ -29,7 +29,6 @@ from distinv.inventory.apply.transaction import (
 )
 from distinv.inventory.apply.units import check_reversible
 from distinv.inventory.protocol.commands import (
-    ORDERS_SINCE,
     Kind,
     LineRow,
     Metadata,
@@ -47,6 +46,7 @@ from distinv.inventory.protocol.history import (
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
 from distinv.inventory.state.horizon import NEVER
+from distinv.wire.versions import Since
 
 RETURNED = "returned"
 """The reason that marks a reversal as a return."""
@@ -60,7 +60,7 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
 @applies(ReverseLines)
 def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
     record, tables = _reversible(transaction, operation.seq), transaction.tables
-    moved, is_new = _moved(record), transaction.protocol >= ORDERS_SINCE
+    moved, is_new = _moved(record), transaction.protocol >= Since.ORDERS
     if not moved:
         raise OperationRejected(Reason.MOVED_NOTHING, record.seq)
     done = amounts_of(tables.partial_reversals.get(record.seq)) if is_new else {}

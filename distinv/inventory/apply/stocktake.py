@@ -34,7 +34,6 @@ from distinv.inventory.apply.transaction import (
 )
 from distinv.inventory.apply.units import check_counted_unit, measure_of
 from distinv.inventory.protocol.commands import (
-    ORDERS_SINCE,
     AddToCount,
     ApplyCount,
     ApplyCountIfUnchanged,
@@ -55,6 +54,7 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
+from distinv.wire.versions import Since
 
 
 @applies(OpenCount)
@@ -82,7 +82,7 @@ def _record_count(transaction: Transaction, operation: RecordCount | AddToCount)
     row = _find(transaction, operation.count)
     recorded = {line.sku: line for line in row.lines}
     timing = Timing.of(transaction, operation.about)
-    is_dated = transaction.protocol >= ORDERS_SINCE
+    is_dated = transaction.protocol >= Since.ORDERS
     moment = (transaction.seq, count_time(transaction, operation.about)) if is_dated else (0, 0)
     counted: dict[str, int] = {}
     for line in operation.lines:  # The same SKU may be on two shelves.
@@ -195,7 +195,7 @@ def _settle(transaction: Transaction, applied: dict[LevelCell, CountLineRow]) ->
 
 def _check_committed(transaction: Transaction, changes: list[tuple[LevelCell, int]]) -> None:
     """Reject a stocktake that would reduce the stock below the committed quantity, or below 0."""
-    if transaction.protocol >= ORDERS_SINCE:
+    if transaction.protocol >= Since.ORDERS:
         uncommitted = [(cell, -delta) for cell, delta in changes if not cell.committed]
         if lacking := shortages(uncommitted, lambda cell: cell.on_hand):
             first = lacking[0]

@@ -15,7 +15,7 @@ from typing import Any, TypeAlias, TypeVar
 import msgspec
 
 from distinv.config import Limits
-from distinv.inventory.protocol.commands import ORDERS_SINCE, Metadata, Operation
+from distinv.inventory.protocol.commands import Metadata, Operation
 from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Subject
 from distinv.inventory.protocol.outcomes import (
@@ -30,6 +30,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason, Value
 from distinv.inventory.state.cells import ItemCell, LevelCell, LocationCell
 from distinv.inventory.state.tables import LedgerRow, Shift, Tables
+from distinv.wire.versions import Since
 
 
 class OperationRejected(Exception):
@@ -112,7 +113,7 @@ class Transaction(msgspec.Struct):
             return
         rows = (item, location) if subject is None else (item, location, subject)
         self.effects.append(
-            (kind, about, lines, *(rows if self.protocol >= ORDERS_SINCE else in_protocol_2(rows)))
+            (kind, about, lines, *(rows if self.protocol >= Since.ORDERS else in_protocol_2(rows)))
         )
         if isinstance(subject, ReservationRow | CountRow):
             self.subjects.append(subject)

@@ -16,9 +16,8 @@ from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountLineRow, CurrentVersion
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import ItemCell
+from distinv.wire.versions import Since
 
-UNITS_SINCE = 3
-"""The protocol version that introduced the rules for unit changes."""
 _SCALES = 256
 """Radix for packing the scale into the lowest byte of `CountLineRow.measure`."""
 
@@ -31,7 +30,7 @@ def converted_reorder_point(
 
     Stock is always a whole number, so a reorder point of 20.5 behaves the same as 20.
     """
-    if item.threshold is None or transaction.protocol < UNITS_SINCE:
+    if item.threshold is None or transaction.protocol < Since.UNITS:
         return None
     if change.unit not in (None, item.unit) or change.scale is None:
         raise OperationRejected(Reason.UNIT_HAS_REORDER_POINT, item.sku, item.unit)
@@ -41,7 +40,7 @@ def converted_reorder_point(
 
 def retire_unit(transaction: Transaction, item: ItemCell) -> None:
     """Record that this command changes the item's unit or scale, or deletes the item."""
-    if transaction.protocol >= UNITS_SINCE:
+    if transaction.protocol >= Since.UNITS:
         ledger = transaction.tables.ledger
         transaction.add_undo(ledger.drop_former_unit, item.sku)
         ledger.add_former_unit(item.sku, item.unit, item.scale, transaction.seq)
@@ -65,7 +64,7 @@ def check_reversible(transaction: Transaction, record: Record, items: Iterable[I
 
 def measure_of(transaction: Transaction, item: ItemCell) -> int:
     """Encode the item's current scale and unit as a `CountLineRow.measure` value."""
-    if transaction.protocol < UNITS_SINCE:
+    if transaction.protocol < Since.UNITS:
         return item.scale
     return item.scale + _SCALES * (1 + crc32(item.unit.encode()))
 

@@ -39,6 +39,7 @@ from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.side_tables import LastCount, decode_quantities
 from distinv.model import MAIN
 from distinv.wire.shared_limits import with_shared_limits
+from distinv.wire.versions import Since
 
 Key = tuple[str, str]
 _UNREADABLE = (msgspec.MsgspecError, AttributeError, OverflowError, TypeError, ValueError)
@@ -66,7 +67,7 @@ def untrusted_problems(
     database: sqlite3.Connection, state: StoreState, limits: Limits
 ) -> Iterator[str]:
     """Like `problems`, but for an untrusted store that may contain arbitrary data."""
-    if state.protocol > 1:
+    if state.protocol >= Since.CLUSTER_SETTINGS:
         limits = with_shared_limits(limits, state.limits)
     for found in (copy_problems(database, state), _stock_problems(database, state, limits)):
         try:

@@ -21,27 +21,14 @@ from distinv.inventory.state.horizon import NO_HORIZON, Horizon
 from distinv.inventory.state.numbering import Skip
 from distinv.wire.batch import NO_PLUGINS, ChosenPlugins, Revoked
 from distinv.wire.shared_limits import Limit
+from distinv.wire.versions import SCHEMA_VERSION
 
 MEMORY = ":memory:"
 APPLICATION_ID = 0x64496E76
-SCHEMA_VERSION = 5
-"""The newest schema version.
-
-- 2: The state row includes the voters.
-- 3: Adds reservations, stocktakes, thresholds and reversals.
-- 4: Same tables, with rejections that earlier releases cannot read (`outcomes.CodedRejection`).
-- 5: Adds ledger blocks, indexes, last counts and partial reversals. Protocol 3 writes it.
-"""
 TABLES_VERSION = 3
 """Schema version of a store that has not applied any `ClusterSettings` entry yet.
 
 Earlier releases can read this version.
-"""
-SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
-"""Maps each protocol version to a schema version.
-
-Older releases reject newer schema versions, so they never open a file whose protocol they do not
-support.
 """
 OLDEST_READ = 1
 """Oldest readable schema version.
@@ -115,8 +102,6 @@ _TABLES_SINCE_5 = (
 ) WITHOUT ROWID""",
     "CREATE INDEX barcodes_by_sku ON barcodes (sku)",
 )
-INDEXES_SINCE = 3
-"""First protocol version with these tables. Earlier releases reject a snapshot that has them."""
 OPENING_TABLE = """CREATE TABLE opening (
     kind TEXT NOT NULL, key BLOB NOT NULL, body BLOB NOT NULL, PRIMARY KEY (kind, key)
 ) WITHOUT ROWID"""

@@ -48,6 +48,7 @@ from distinv.inventory.protocol.rules import (
     check_version,
 )
 from distinv.model import MAIN, AttributeValue
+from distinv.wire.versions import Since
 
 
 class LineRow(ArrayStruct, frozen=True):
@@ -79,8 +80,6 @@ class Metadata(ArrayStruct, frozen=True):
 
 
 NO_METADATA = Metadata()
-ORDERS_SINCE = 3
-"""The protocol version that introduced order changes, returns, and the rules for late movements."""
 
 
 class Kind(IntEnum):
@@ -823,7 +822,7 @@ class Command(ArrayStruct, frozen=True):
         for each in self.operations:
             since = OPERATION_SINCE[type(each)]
             if type(each.about.occurred) is NeverLate:
-                since = max(since, ORDERS_SINCE)
+                since = max(since, Since.ORDERS)
             if since > newest:
                 newest = since
         return newest

@@ -16,8 +16,6 @@ from collections.abc import Sequence
 
 import msgspec
 
-SKIPS_SINCE = 3
-"""The first protocol version in which a restored cluster skips seqs and ids."""
 _EPOCH_US = 1_767_225_600_000_000
 """Midnight UTC on 2026-01-01."""
 _PER_SECOND = 10_000, 250, 10

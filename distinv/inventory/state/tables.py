@@ -15,7 +15,7 @@ from typing import Any, Protocol, TypeAlias
 
 from distinv.config import Limits
 from distinv.inventory.database.schema import StoreState
-from distinv.inventory.protocol.commands import ORDERS_SINCE, LineRow
+from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.state.backorders import Backorders
@@ -39,6 +39,7 @@ from distinv.inventory.state.reservations import ReservationTable
 from distinv.inventory.state.side_tables import LastCounts, PartialReversals
 from distinv.inventory.state.thresholds import Thresholds
 from distinv.model import MAIN
+from distinv.wire.versions import Since
 
 _SELECT_LEVEL = (
     "SELECT on_hand, reserved, committed, version, chain FROM levels WHERE sku = ? AND location = ?"
@@ -127,7 +128,7 @@ class Tables:
         self.barcodes = BarcodeIndex(database, exists=state.indexed_after is not None)
         self.last_counts = LastCounts(database)
         self.partial_reversals = PartialReversals(database)
-        self._links_versions = state.protocol >= ORDERS_SINCE
+        self._links_versions = state.protocol >= Since.ORDERS
         self.digest_sum = int.from_bytes(state.digest_sum, "big")
         """Sum of the digest contributions of all rows, modulo `DIGEST_MODULUS`."""
         self._limits = limits

@@ -28,7 +28,6 @@ from distinv.wire.batch import ClusterSettings, LogCommand
 from distinv.wire.codec import decode_untrusted
 from distinv.wire.frame import (
     HEADER_BYTES,
-    PROTOCOL_VERSIONS,
     Data,
     Unordered,
     parse_chunks_untrusted,
@@ -38,6 +37,7 @@ from distinv.wire.keyring import seal_for
 from distinv.wire.seal import Seal
 from distinv.wire.shared_limits import encode_limits
 from distinv.wire.stream import StreamReader
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 PER_KIND_MAX = 60
 """Maximum number of examples per message type, because a run sends thousands of heartbeats."""
@@ -168,7 +168,7 @@ def work() -> list[Call[Any]]:
 
 def protocol_for(seed: int) -> int:
     """Return the protocol version of a fuzzed store, which is usually the newest."""
-    return 1 if seed % 4 == 3 else PROTOCOL_VERSIONS[1]
+    return 1 if seed % 4 == 3 else NEWEST_PROTOCOL
 
 
 def switch_to(protocol: int) -> list[LogCommand]:

@@ -44,8 +44,8 @@ from distinv.wire.batch import (
     decode_batch,
     encode_batch,
 )
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.shared_limits import are_known
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 FLUSH_EVERY = 500
 
@@ -177,9 +177,7 @@ def _is_batch_of_later_release(data: bytes, machine: StateMachine) -> bool:
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False
     agreements = [each for each in batch if isinstance(each, ClusterSettings)]
-    if any(
-        each.protocol > PROTOCOL_VERSIONS[1] or not are_known(each.limits) for each in agreements
-    ):
+    if any(each.protocol > NEWEST_PROTOCOL or not are_known(each.limits) for each in agreements):
         return True
     commands = [each.command for each in batch if isinstance(each, SessionCommand)]
     return any(

@@ -7,15 +7,8 @@ from typing import Any
 
 from distinv.model import MAIN
 from distinv.testing.reference.declarations import Draw, command, query
-from distinv.testing.reference.state import (
-    UNITS_SINCE,
-    Rejection,
-    Row,
-    State,
-    check_version,
-    find,
-    matching,
-)
+from distinv.testing.reference.state import Rejection, Row, State, check_version, find, matching
+from distinv.wire.versions import Since
 
 _CODES = ("036000291452", "0036000291452", " 036000291452", "4006381333931", "X-1", "07", "7")
 """One UPC-A in three spellings, an EAN-13, and codes in which a leading zero matters."""
@@ -54,7 +47,7 @@ def put_item(state: State, sku: str, if_version: int | None = None, **fields: An
     after = {"sku": sku, **before, **given, "version": state.seq}
     if sku in state.items and state.unit(sku) != (after["unit"], after["scale"]):
         _retire_unit(state, sku)
-        if sku in state.reorder_points and state.protocol >= UNITS_SINCE:
+        if sku in state.reorder_points and state.protocol >= Since.UNITS:
             if before["unit"] != after["unit"]:
                 raise Rejection("rejected")
             point = state.reorder_points[sku]
@@ -116,7 +109,7 @@ def _has_stock(state: State, **filters: str) -> bool:
 def _retire_unit(state: State, sku: str) -> None:
     if _has_stock(state, sku=sku):
         raise Rejection("item_not_empty")
-    if state.protocol >= UNITS_SINCE:
+    if state.protocol >= Since.UNITS:
         state.former_units[sku] = (*state.former_units.get(sku, ()), state.unit(sku))
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from distinv.testing.reference.state import (
-    ORDERS_SINCE,
     LevelKey,
     Moment,
     Quantities,
@@ -17,6 +16,7 @@ from distinv.testing.reference.state import (
     matching,
     negated,
 )
+from distinv.wire.versions import Since
 
 NOW = Moment()
 """The moment of a movement that happens as it is booked, and so precedes no count."""
@@ -34,7 +34,7 @@ def movement_moment(state: State) -> Moment:
 
 def count_moment(state: State) -> Moment:
     """Return when the current operation's count happened. Older protocols do not record this."""
-    if state.protocol < ORDERS_SINCE:
+    if state.protocol < Since.ORDERS:
         return Moment(0, float("-inf"))
     at = state.about["occurred_at"]
     return Moment(state.seq, state.time_us if at is None else min(at, state.time_us))
@@ -113,7 +113,7 @@ def superseded(line: Row) -> Row:
 
 def revise_open_lines(state: State, revise: Callable[[LevelKey, Row, Moment], Row]) -> None:
     """Pass each line that can still be applied through `revise`, with its level and moment."""
-    if state.protocol < ORDERS_SINCE:
+    if state.protocol < Since.ORDERS:
         return
     for row in state.open_rows("counts"):
         revised = [

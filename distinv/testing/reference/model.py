@@ -24,7 +24,7 @@ from distinv.testing.reference.declarations import Definition
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.reference.reservations import end, ready_backorders
 from distinv.testing.reference.state import PastLevels, Rejection, Row, State, matching, sums
-from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 Operation: TypeAlias = tuple[str, Row]
 """The name of a command, and its keyword arguments."""
@@ -66,9 +66,7 @@ class Result:
 class ReferenceModel:
     """Executes commands in order, and predicts the result of every command and query."""
 
-    def __init__(
-        self, limits: Limits | None = None, *, protocol: int = PROTOCOL_VERSIONS[1]
-    ) -> None:
+    def __init__(self, limits: Limits | None = None, *, protocol: int = NEWEST_PROTOCOL) -> None:
         self.state = State(limits or Limits(), protocol)
         self.changes: list[Row] = []
         """All changes that a watch should report, without their resume tokens."""

@@ -7,7 +7,6 @@ from itertools import takewhile
 from distinv.testing.reference.counting import BEFORE_ALL, NOW, book, uncounted, withdraw_count
 from distinv.testing.reference.declarations import Draw, command
 from distinv.testing.reference.state import (
-    ORDERS_SINCE,
     Effects,
     LevelKey,
     Lines,
@@ -24,6 +23,7 @@ from distinv.testing.reference.state import (
     placed,
     sums,
 )
+from distinv.wire.versions import Since
 
 _SALES = ("ship", "fulfill")
 _OTHER_MOVEMENTS = ("receive", "adjust", "set_on_hand", "transfer", "apply_count", "reverse")
@@ -135,7 +135,7 @@ def _describe(state: State, original: Effects, *, is_elsewhere: bool, is_in_part
     default = "returned" if is_sale and (is_in_parts or is_elsewhere) else "correction"
     about["reason"] = about["reason"] or default
     references = {each["reference"] for each in original.operations if each["kind"] in _SALES}
-    if is_sale and len(references) == 1 and state.protocol >= ORDERS_SINCE:
+    if is_sale and len(references) == 1 and state.protocol >= Since.ORDERS:
         about["reference"] = about["reference"] or references.pop()
     if is_sale:
         return is_elsewhere or bool(about["reason"] != "correction")

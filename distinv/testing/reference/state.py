@@ -26,12 +26,6 @@ Unit: TypeAlias = tuple[str, int]
 """A unit of measure, as its name and its scale."""
 Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
 
-UNITS_SINCE = 3
-"""First protocol version in which reorder points, stocktakes and reversals take changes of an
-item's unit into account.
-"""
-ORDERS_SINCE = 3
-"""First protocol version with the rules for late movements, overlapping stocktakes and returns."""
 
 OPEN_STATES = ("held", "committed", "waiting", "open")
 """The states of the reservations and stocktakes that have not ended."""

@@ -22,7 +22,6 @@ from distinv.testing.reference.counting import (
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
 from distinv.testing.reference.state import (
-    ORDERS_SINCE,
     LevelKey,
     Lines,
     Moment,
@@ -35,6 +34,7 @@ from distinv.testing.reference.state import (
     matching,
     negated,
 )
+from distinv.wire.versions import Since
 
 
 def _all_available(state: State, location: str) -> list[Line]:
@@ -172,7 +172,7 @@ def _levels_at(state: State, point: int | datetime | None) -> dict[LevelKey, Row
 
 def _draw_at(draw: Draw, state: State) -> int | datetime | None:
     """Draw `at`, unless the history is of an older protocol, where only `on_hand` is exact."""
-    is_old = any(each.rows and each.protocol < ORDERS_SINCE for each in state.past)
+    is_old = any(each.rows and each.protocol < Since.ORDERS for each in state.past)
     return None if is_old else draw.point(state)
 
 

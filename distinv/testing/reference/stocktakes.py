@@ -20,8 +20,6 @@ from distinv.testing.reference.counting import (
 from distinv.testing.reference.declarations import Draw, command, query
 from distinv.testing.reference.reservations import end
 from distinv.testing.reference.state import (
-    ORDERS_SINCE,
-    UNITS_SINCE,
     LevelKey,
     Lines,
     Moment,
@@ -37,6 +35,7 @@ from distinv.testing.reference.state import (
     sums,
 )
 from distinv.testing.reference.stock import level, list_levels
+from distinv.wire.versions import Since
 
 
 def _draw_count(draw: Draw, state: State) -> Row:
@@ -80,7 +79,7 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
             new.append(found[0] | {at: found[0][at] + counted for at in ("counted", "variance")})
             continue
         unit, scale = state.unit(sku)
-        state.counted_in[count, sku] = unit if state.protocol >= UNITS_SINCE else None, scale
+        state.counted_in[count, sku] = unit if state.protocol >= Since.UNITS else None, scale
         state.counted_at[count, sku] = count_moment(state)
         is_outdated = is_counted(state, (sku, location), movement_moment(state))
         new.append(count_line(sku, counted, expected) | {"superseded": is_outdated})
@@ -125,7 +124,7 @@ def apply_count(
     def uncommitted(key: LevelKey) -> int:
         return int(state.level(key)["on_hand"] - state.level(key)["committed"])
 
-    if state.protocol >= ORDERS_SINCE:  # Commitments are blamed only where there are some.
+    if state.protocol >= Since.ORDERS:  # Commitments are blamed only where there are some.
         without = {key: each for key, each in missing.items() if not state.level(key)["committed"]}
         check_enough(without, uncommitted)
     check_enough(missing, uncommitted, "count_below_committed")

@@ -24,7 +24,7 @@ from distinv.testing.reference.model import Result, all_pages, plain
 from distinv.testing.reference.operations import QUERIES, Draw, LevelKey, Row
 from distinv.testing.simulator.model import HistoryPosition, LogModel
 from distinv.testing.simulator.switches import Switches
-from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 VOTERS_MAX = 5
 _LISTINGS = ("list_items", "list_levels", "list_reservations")
@@ -267,7 +267,7 @@ class History:
         If all simulated servers run this release, the error is justified only while some server has
         not yet learned another server's version.
         """
-        if call.protocol > PROTOCOL_VERSIONS[1]:
+        if call.protocol > NEWEST_PROTOCOL:
             return
         if call.protocol <= call.agreed:
             why = f"the cluster had already switched to protocol {call.agreed}"

@@ -15,7 +15,7 @@ from attrs import define
 
 from distinv.config import Limits
 from distinv.entry import Entry, EntryKind
-from distinv.inventory.state.numbering import SKIPS_SINCE, Skip
+from distinv.inventory.state.numbering import Skip
 from distinv.testing.reference.model import Operation, ReferenceModel, Result
 from distinv.testing.reference.operations import LevelKey
 from distinv.wire.batch import (
@@ -29,6 +29,7 @@ from distinv.wire.batch import (
     session_id,
     unique_session_id,
 )
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 HistoryPosition: TypeAlias = tuple[int, int]
 """A position in the history, as a (seq, rows) pair.
@@ -113,7 +114,7 @@ class LogModel(ReferenceModel):
 
     def on_restore(self, skip: Skip) -> None:
         """Update the model after `distinv restore` has created a new cluster from this state."""
-        self.state.protocol = max(self.state.protocol, SKIPS_SINCE)
+        self.state.protocol = NEWEST_PROTOCOL
         self.state.skipped = range(self.state.seq + 1, skip.seq + 1)
         self.skip(seq=skip.seq, reservations=skip.reservation, counts=skip.count)
 

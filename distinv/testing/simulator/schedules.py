@@ -15,8 +15,7 @@ from distinv.testing.simulator.faults import Trap
 from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
 from distinv.testing.simulator.world import FOREVER_US
 from distinv.testing.virtual_network import EPOCH_US
-from distinv.wire.batch import SWITCHES_SINCE
-from distinv.wire.frame import PROTOCOL_VERSIONS
+from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 if TYPE_CHECKING:
     from distinv.testing.simulator.servers import SimServer
@@ -663,7 +662,7 @@ def switch_during_upgrade(stage: Scenario) -> Script:
     history = stage.world.history
     history.has_old_servers = True
     for server in stage.servers:
-        server.speaks = PROTOCOL_VERSIONS[0], SWITCHES_SINCE - 1
+        server.speaks = PROTOCOL_VERSIONS[0], Since.SWITCHES - 1
     yield stage.wait_for_commands()
     for server in stage.random.sample(stage.servers, 3):
         call = yield from stage.switch("ring", "group")
@@ -678,7 +677,7 @@ def switch_during_upgrade(stage: Scenario) -> Script:
         yield stage.wait_for_responses()
     yield stage.eventually(
         "the leader knows that all servers have been upgraded",
-        lambda: stage.leader and stage.node(stage.leader).cluster_protocol >= SWITCHES_SINCE,
+        lambda: stage.leader and stage.node(stage.leader).cluster_protocol >= Since.SWITCHES,
     )
     call = yield from stage.switch("ring", "group")
     stage.check(call.error is None, f"the switch succeeds after the upgrade ({call.error!r})")

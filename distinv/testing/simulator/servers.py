@@ -37,10 +37,10 @@ from distinv.testing.simulator.switches import describe
 from distinv.testing.simulator.world import Process, World
 from distinv.testing.virtual_network import BROADCAST, EPOCH_US
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.frame import PROTOCOL_VERSIONS
 from distinv.wire.keyring import Keyring, make_box
 from distinv.wire.messages import AdminRequest
 from distinv.wire.seal import KeySeal
+from distinv.wire.versions import PROTOCOL_VERSIONS
 
 APPLY_PER_TURN = 8
 STALL_GRACE_US = 150_000

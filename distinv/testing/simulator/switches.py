@@ -12,7 +12,8 @@ from collections.abc import Iterable
 from attrs import define
 
 from distinv.errors import DistinvError, InvalidRequest, Unavailable
-from distinv.wire.batch import SWITCHES_SINCE, PluginSwitch
+from distinv.wire.batch import PluginSwitch
+from distinv.wire.versions import Since
 
 BUILT_IN = frozenset({"", "bully", "ring", "fanout", "group"})
 """The names that every server knows. An empty name keeps the current plugin."""
@@ -91,7 +92,7 @@ class Switches:
         calls = [call for call in self.calls if call.switch == switch]
         assert calls, f"{what}, which no client requested"
         assert not self._shared_log, f"{what}, although the cluster uses a shared log"
-        assert protocol >= SWITCHES_SINCE, f"{what}, although the protocol is still {protocol}"
+        assert protocol >= Since.SWITCHES, f"{what}, although the protocol is still {protocol}"
         assert "missing" not in calls[0].names, f"{what}, which no server has"
         election, multicast = self._choices[-1]
         # Selecting the current plugin again is harmless, even if a silent voter lacks it.
@@ -117,7 +118,7 @@ class Switches:
         self._check_causes()
 
     def _may_reject(self, call: SwitchCall, reason: str) -> bool:
-        if self._shared_log or "missing" in call.names or call.agreed < SWITCHES_SINCE:
+        if self._shared_log or "missing" in call.names or call.agreed < Since.SWITCHES:
             return True
         return not call.names <= BUILT_IN and ("cannot reach" in reason or self._lacking in reason)
 

@@ -1,0 +1,48 @@
+"""The version table: each protocol, its store schema, and the features that it introduced.
+
+A released protocol never changes, so a new feature belongs to `NEWEST_PROTOCOL`. Operations state
+their version in their own declarations. "Versions" in docs/protocol.md describes each protocol.
+"""
+
+from __future__ import annotations
+
+SCHEMA_OF_PROTOCOL = {
+    1: 3,  # Release 0.1
+    2: 4,  # Release 0.2
+    3: 5,  # Release 0.3
+    4: 6,  # Unreleased
+}
+"""Older releases reject newer schemas, so they never open a store whose protocol they lack."""
+NEWEST_PROTOCOL = max(SCHEMA_OF_PROTOCOL)
+SCHEMA_VERSION = SCHEMA_OF_PROTOCOL[NEWEST_PROTOCOL]
+PROTOCOL_VERSIONS = (min(SCHEMA_OF_PROTOCOL), NEWEST_PROTOCOL)
+"""The oldest and newest supported protocol. Two processes use the newest one that both support."""
+
+
+class Since:
+    """The first protocol version with each feature."""
+
+    # Features between two processes. Compare these with the peer's protocol.
+    CLAIMS = 2  # Servers check `Request.claims`, and clients understand `permission_denied`.
+    LIMITS_REPORTED = 2  # Beacons carry the shared limits.
+    BUNDLES = 3  # `Requests` and `Replies`.
+    EXTENDED_WINDOW = 3  # A link accepts a larger window on long paths.
+    GOODBYE = 3
+    MARKS = 3  # Replies carry history marks.
+    NOOP_REQUESTS = 3  # A follower can ask its leader for a no-op.
+    PIPELINING = 3  # A snapshot's sender honors `SnapshotPull.size`, and accepts bursts.
+    STATE_COMPARISON = 4
+
+    # Features of the replicated state. Compare these with the protocol that the log records.
+    CLUSTER_SETTINGS = 2
+    CODED_REJECTIONS = 2  # Rejections are recorded as a reason and values, instead of text.
+    REVOCATIONS = 2
+    SIGNALS_AT_ONCE = 2  # A change to a location reports all of its low-stock signals.
+    INDEXES = 3  # The tables of schema 5, and no default limit on idempotency keys.
+    KEY_DROPS = 3
+    ORDERS = 3  # Order changes, returns, and the rules for late movements.
+    SWITCHES = 3
+    UNIQUE_SESSIONS = 3
+    UNITS = 3  # The rules for changing an item's unit.
+    LIMIT_CHANGES = 4
+    ROW_CHECKSUMS = 4
