@@ -18,7 +18,7 @@ from distinv.config import Network
 from distinv.transport.api import Address, Datagram, TransportContext
 from distinv.transport.sockets import can_bind
 from distinv.transport.tcp import TcpTransport, open_tcp
-from distinv.transport.tcp_connection import MAGIC
+from distinv.transport.tcp_connection import MAGIC, Connection, Shared, TcpStats
 from distinv.transport.tcp_sockets import connect, connect_persistently
 from distinv.transport.tcp_with_udp import UdpAndTcpTransport, open_udp_and_tcp
 from distinv.transport.udp import UdpTransport, open_udp
@@ -471,3 +471,20 @@ async def test_automatic_port_is_free_for_both(
         server = await rig.both()
         assert server.tcp.address == server.udp.address != taken
         assert caplog.text == ""
+
+
+async def test_connection_never_writes_ahead_of_queued_data() -> None:
+    shared = Shared(0, 1 << 20, TcpStats(), lambda _: None, memoryview(bytearray(100)))
+    connection = Connection(shared, lambda port: ("127.0.0.1", port))
+    async with rigged() as rig:
+        near, far = socket.socketpair()
+        rig.stack.enter_context(far)
+        near.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4_096)
+        rig.tasks.start_soon(connection.run, near)
+        await until(lambda: connection.connected)
+        connection.send([bytes(60_000)])
+        # The kernel has room again, but the task that empties the queue has not run yet.
+        begun = far.recv(1 << 20)
+        assert len(begun) < 60_000
+        connection.send([b"later"])
+        assert begun + await read_until(far, b"later") == frame(bytes(60_000)) + frame(b"later")
