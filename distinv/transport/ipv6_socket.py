@@ -7,7 +7,6 @@ address of every IPv4 datagram, and only Linux supports IPv4 broadcast and multi
 from __future__ import annotations
 
 import socket
-import sys
 import time
 from contextlib import suppress
 from typing import Any
@@ -18,12 +17,11 @@ from distinv.transport.api import Address, Datagram
 from distinv.transport.group_socket import ipv6_group_zone
 from distinv.transport.interfaces import ipv6_zones
 from distinv.transport.reply_source import ANCILLARY_BYTES, reply_sources
-from distinv.transport.sockets import from_sockaddr, to_sockaddr
+from distinv.transport.sockets import from_sockaddr, prefer_stable_source, to_sockaddr
 
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
 _CACHED_MAX = Limits().peers_max
-_IPV6_ADDR_PREFERENCES, _IPV6_PREFER_SRC_PUBLIC = 72, 2
 
 
 class Ipv6Socket:
@@ -43,10 +41,7 @@ class Ipv6Socket:
         self._multicast_index = 0
         with suppress(OSError):
             bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, network.group_ttl)
-            if sys.platform == "linux":  # A temporary address would expire while peers use it.
-                bound.setsockopt(
-                    socket.IPPROTO_IPV6, _IPV6_ADDR_PREFERENCES, _IPV6_PREFER_SRC_PUBLIC
-                )
+        prefer_stable_source(bound)
 
     def send(self, address: Address, data: bytes) -> None:
         """Send one datagram. Raises OSError if the kernel does not accept it."""

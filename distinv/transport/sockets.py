@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import sys
 from contextlib import suppress
 from typing import Any
 
@@ -12,6 +13,7 @@ from distinv.transport.interfaces import interface_index, interface_name, ipv6_z
 
 _MAPPED = "::ffff:"
 """Prefix under which a dual-stack socket shows an IPv4 address."""
+_IPV6_ADDR_PREFERENCES, _IPV6_PREFER_SRC_PUBLIC = 72, 2
 
 
 def family_of(host: str) -> socket.AddressFamily:
@@ -46,6 +48,13 @@ def _open_ipv6(kind: int, *, only: bool) -> socket.socket:
         opened.close()
         raise
     return opened
+
+
+def prefer_stable_source(opened: socket.socket) -> None:
+    """Avoid sending from a temporary IPv6 address, which would expire while peers use it."""
+    if sys.platform == "linux" and opened.family == socket.AF_INET6:
+        with suppress(OSError):
+            opened.setsockopt(socket.IPPROTO_IPV6, _IPV6_ADDR_PREFERENCES, _IPV6_PREFER_SRC_PUBLIC)
 
 
 def open_listener(host: str, port: int, backlog: int = 128) -> socket.socket:

@@ -13,7 +13,7 @@ import anyio
 import anyio.lowlevel
 
 from distinv.transport.api import Address
-from distinv.transport.sockets import family_of, open_socket, to_sockaddr
+from distinv.transport.sockets import family_of, open_socket, prefer_stable_source, to_sockaddr
 
 NOT_AN_ADDRESS = (OSError, OverflowError, TypeError, ValueError)
 """Exceptions that the socket module raises for network errors and for invalid hosts or ports."""
@@ -60,6 +60,7 @@ async def connect(address: Address, own_host: str) -> socket.socket:
         opened = open_socket(address[0] if everywhere else own_host, socket.SOCK_STREAM)
         on_error.enter_context(opened)
         opened.setblocking(False)
+        prefer_stable_source(opened)
         if not everywhere:
             opened.bind(to_sockaddr(opened, (own_host, 0)))
         _allow_restart(opened)  # A stopped server may own the port that this socket is given.

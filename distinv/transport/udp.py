@@ -32,7 +32,13 @@ from distinv.transport.interfaces import ipv6_interfaces
 from distinv.transport.ipv6_socket import Ipv6Socket
 from distinv.transport.reply_source import ANCILLARY_BYTES, Ancillary, reply_sources
 from distinv.transport.resolve import is_loopback
-from distinv.transport.sockets import family_of, from_sockaddr, open_ipv6_only, to_sockaddr
+from distinv.transport.sockets import (
+    family_of,
+    from_sockaddr,
+    open_ipv6_only,
+    prefer_stable_source,
+    to_sockaddr,
+)
 
 LOGGER = logging.getLogger("distinv.transport")
 
@@ -195,6 +201,7 @@ class UdpTransport:
         try:
             with socket.socket(family_of(address[0]), socket.SOCK_DGRAM) as connected:
                 connected.setblocking(False)
+                prefer_stable_source(connected)
                 connected.connect(to_sockaddr(connected, address))
                 for _ in range(self._network.probe_tries):
                     connected.send(_PROBE)

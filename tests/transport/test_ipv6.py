@@ -26,6 +26,7 @@ from distinv.transport.interfaces import Ipv6Interface
 from distinv.transport.resolve import resolve
 from distinv.transport.socket_filter import drop_from
 from distinv.transport.sockets import can_bind, open_listener
+from distinv.transport.tcp_sockets import connect
 from distinv.transport.udp import UdpTransport, open_udp
 
 pytestmark = [pytest.mark.anyio, pytest.mark.skipif(not can_bind("::1"), reason="needs IPv6")]
@@ -300,3 +301,14 @@ def test_http_listener_on_the_ipv6_wildcard_accepts_both_families() -> None:
     with open_listener("::", 0) as listening:
         for host in ("127.0.0.1", "::1"):
             socket.create_connection((host, listening.getsockname()[1])).close()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the socket option")
+@pytest.mark.parametrize("own_host", ["::", "0.0.0.0"])
+async def test_tcp_connects_from_a_stable_address(own_host: str) -> None:
+    address_preferences, prefer_public = 72, 2
+    with (
+        open_listener("::1", 0) as listener,
+        await connect(listener.getsockname()[:2], own_host) as opened,
+    ):
+        assert opened.getsockopt(socket.IPPROTO_IPV6, address_preferences) & prefer_public
