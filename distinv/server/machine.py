@@ -171,6 +171,10 @@ class Machine(Protocol):
         """Whether enough has been applied to make a checkpoint worthwhile."""
         ...
 
+    def shrink_wal(self) -> bool:
+        """Try to shrink a grown write-ahead log. Return False if that needs a checkpoint first."""
+        ...
+
     def checkpointer(self) -> Callable[[], Position]:
         """Return a function that makes the store durable, independently of the log.
 

@@ -93,7 +93,7 @@ class Maintenance:
         """
         if now >= self.next_check_at:
             self.next_check_at = now + self._timing.compact_us
-            if self._node.log.should_compact(self._limits):
+            if self._node.log.should_compact(self._limits) or not machine.shrink_wal():
                 return True
         return machine.checkpoint_due
 

@@ -10,15 +10,17 @@ from unittest.mock import Mock
 
 import msgspec
 import pytest
-from cluster_kit import MemoryCluster, running
+from cluster_kit import MemoryCluster, eventually, running, with_timing
 
 from distinv import calls
 from distinv.api.store import InventoryStore
 from distinv.cli.main import main
 from distinv.config import Limits
 from distinv.errors import ConfigError
+from distinv.inventory.database.schema import open_reader
 from distinv.runtime import verification
 from distinv.runtime.verification import verify
+from distinv.testing.cluster import quick
 
 LIMITS = Limits(keys_max=100, index_step_rows=1)
 """With these limits, keys are in the key table, and every command takes an index step."""
@@ -123,6 +125,30 @@ async def test_verify_works_while_the_server_runs(tmp_path: Path) -> None:
         server._engine.machine.flush()
         found = verify(tmp_path / "node-0")
         assert (found.problems, found.seq) == ((), 2)
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_idle_server_shrinks_its_wal_after_a_long_reader(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kept = 50_000
+    for module in ("schema", "connection"):
+        monkeypatch.setattr(f"distinv.inventory.database.{module}.WAL_KEPT_BYTES", kept)
+    shop = MemoryCluster(tmp_path, expect=1, config=with_timing(quick(), compact_us=20_000))
+    store = tmp_path / "node-0/store.sqlite3"
+    wal = Path(f"{store}-wal")
+    async with running(shop.server(0)) as (server,), shop.client() as till:
+        await till.put_item("a")
+        with closing(open_reader(str(store))) as reader:
+            reader.execute("BEGIN")
+            reader.execute("SELECT * FROM state").fetchall()
+            while wal.stat().st_size < 10 * kept:
+                receipt = await till.receive({"a": 1})
+                server._engine.machine.flush()
+        await eventually(lambda: wal.stat().st_size <= kept)
+        found = verify(store.parent)
+        assert (found.problems, found.seq) == ((), receipt.seq)
 
 
 def test_verify_requires_a_store(tmp_path: Path) -> None:

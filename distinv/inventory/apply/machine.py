@@ -292,6 +292,10 @@ class StateMachine(EntryApplier):
         """Whether enough rows were written since the last checkpoint to need another."""
         return self._connection.needs_checkpoint(self.limits.store_checkpoint_rows)
 
+    def shrink_wal(self) -> bool:
+        """Try to shrink a grown write-ahead log. Return False if that needs a checkpoint first."""
+        return self._connection.shrink_wal()
+
     def checkpointer(self) -> Callable[[], Position]:
         """Flush, and return a function that checkpoints the database in a worker thread.
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from distinv.entry import Position
 from distinv.errors import DistinvError, StorageError
 from distinv.inventory.database.file import StoreFile
-from distinv.inventory.database.schema import MEMORY, open_database, read_state
+from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, open_database, read_state
 from distinv.inventory.database.snapshot import Snapshot, serialize, snapshot_of, write_snapshot
 
 
@@ -55,6 +55,20 @@ class StoreConnection:
         """Return whether at least `rows` rows were written to a file since its last checkpoint."""
         written = self.database.total_changes - self._changes_checkpointed
         return self.file is not None and written >= rows
+
+    def shrink_wal(self) -> bool:
+        """Try to shrink a grown write-ahead log. Return False if that needs a checkpoint first."""
+        if self._has_grown_wal():
+            # SQLite shrinks the log in the first commit after a checkpoint, so write something.
+            with self.guard():
+                (version,) = self.database.execute("PRAGMA user_version").fetchone()
+                self.database.execute(f"PRAGMA user_version = {version}")
+        return not self._has_grown_wal()
+
+    def _has_grown_wal(self) -> bool:
+        with suppress(OSError):
+            return bool(self.file) and Path(f"{self._path}-wal").stat().st_size > WAL_KEPT_BYTES
+        return False
 
     def checkpointer(self, position: Position) -> Callable[[], Position]:
         """Return a function that checkpoints the store, which is committed up to `position`."""

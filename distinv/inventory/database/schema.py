@@ -122,6 +122,8 @@ WAL_PAGES_MAX = 64_000
 
 This is only a safety net, because servers normally run their own checkpoints.
 """
+WAL_KEPT_BYTES = 64_000_000
+"""Size to which the write-ahead log shrinks after a long reader has made it grow."""
 CACHE_KIB = 64_000
 
 
@@ -217,6 +219,7 @@ def _prepare(database: sqlite3.Connection, path: str, durable: bool) -> None:
     database.execute(f"PRAGMA synchronous = {'FULL' if durable else 'NORMAL'}")
     pages = WAL_AUTOCHECKPOINT_PAGES if durable else WAL_PAGES_MAX
     database.execute(f"PRAGMA wal_autocheckpoint = {pages}")
+    database.execute(f"PRAGMA journal_size_limit = {WAL_KEPT_BYTES}")
     database.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     if version == 0:
         database.executescript(f"BEGIN; {_CREATE} COMMIT;")
