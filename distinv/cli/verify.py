@@ -27,7 +27,7 @@ def add_to(commands: Commands) -> None:
         "data",
         metavar="DIR",
         type=Path,
-        help="a server's data directory, or the database file of an InventoryStore",
+        help="a server's data directory, a backup, an archive, or the file of an InventoryStore",
     )
     parser.add_argument(
         "--log",
@@ -39,6 +39,7 @@ def add_to(commands: Commands) -> None:
 
 
 def _verify(options: argparse.Namespace) -> int:
+    from distinv.runtime.restore import DAMAGE_ADVICE
     from distinv.runtime.verification import compare_with_log, verify
 
     with showing_progress():
@@ -61,11 +62,7 @@ def _verify(options: argparse.Namespace) -> int:
         say(f"… and {len(found.problems) - _SHOWN} more")
     what = f"{found.path}, seq {found.seq}: {found.records} ledger rows"
     if found.problems:
-        say(
-            f"{what}, {len(found.problems)} differences: this store is damaged. Verify the other "
-            "servers first. Then restart this server with an empty directory to get a fresh "
-            "copy of the data"
-        )
+        say(f"{what}, {len(found.problems)} differences: this store is damaged. {DAMAGE_ADVICE}")
     else:
         say(f"{what}, no differences")
         if options.log is not None:

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import errno
 import os
-import sqlite3
 from datetime import datetime
 from pathlib import Path
 
@@ -21,15 +20,16 @@ from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
-from distinv.inventory.database.schema import NewerSchema, check_copy, read_state
+from distinv.inventory.database.file_checksum import write_checksum
+from distinv.inventory.database.schema import read_state
 from distinv.inventory.database.snapshot import copy_store
 from distinv.runtime.backlog import read_backlog
 from distinv.runtime.ownership import give
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.restore import (
     BackupInfo,
+    check_file,
     create_data_dir,
-    first_problem,
     keep_owner,
     not_mounted,
     read_with,
@@ -78,10 +78,11 @@ def back_up(data_dir: Path, path: Path) -> BackupInfo:
             try:
                 backlog.apply_to(copy)
             finally:  # If applying failed, the likely cause is damage, so report that.
-                read_with(copy, lambda database: _check_backup(database, store))
+                check_file(copy, store, "cannot be backed up")
+            info = summarize(copy)
+            write_checksum(copy)
             report("writing to disk")
             sync_file(copy)
-            info = summarize(copy)
             publish(copy, path)
     return evolve(info, path=path, warning=backlog.warning)
 
@@ -121,24 +122,6 @@ def _copy(store: Path, path: Path) -> None:
 
 def _is_unchanged(store: Path, inode: int) -> bool:
     return store.stat().st_ino == inode and not is_half_replaced(store)
-
-
-def _check_backup(database: sqlite3.Connection, store: Path) -> None:
-    """Raise StorageError if the copy is too damaged to be restored."""
-    try:
-        report("checking the file")
-        check_copy(database, str(store))
-        problem = first_problem(database)
-    except NewerSchema:
-        raise
-    except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
-        problem = str(error)
-    if problem is not None:
-        raise StorageError(
-            f"{store} is damaged and cannot be backed up ({problem}); back up another server, "
-            "and restart this server with an empty data directory so that it fetches all data "
-            "again"
-        )
 
 
 def publish(made: Path, path: Path) -> None:

@@ -35,7 +35,8 @@ from distinv.errors import (
     Unavailable,
     VersionMismatch,
 )
-from distinv.inventory.database.file import start_writeback
+from distinv.inventory.database.file import start_writeback, sync_file
+from distinv.inventory.database.file_checksum import write_checksum
 from distinv.inventory.database.snapshot import verify_snapshot
 from distinv.runtime.backup import check_target, publish
 from distinv.runtime.restore import (
@@ -239,7 +240,7 @@ class _Download:
             await self._alarm.wait()
 
     def _check(self, head: SnapshotHead) -> BackupInfo:
-        """Sync the file, and check it as `restore` will. Raises _SenderFailed if it is damaged."""
+        """Check the file as `restore` will, add its checksum and sync it. Raises _SenderFailed."""
         path = self._sink.path
         report("checking the file")
         try:
@@ -252,4 +253,7 @@ class _Download:
         if problem is not None:
             self._sink.discard()
             raise _SenderFailed(f"sent an unusable copy ({problem})")
-        return summarize(path)
+        info = summarize(path)
+        write_checksum(path)
+        sync_file(path)
+        return info

@@ -36,10 +36,10 @@ from distinv.client.client import InventoryClient
 from distinv.entry import NO_BALLOT
 from distinv.errors import ConfigError, Rejected, StorageError
 from distinv.inventory.database.file import sync_directory, sync_file
+from distinv.inventory.database.file_checksum import verify_checksum, write_checksum
 from distinv.inventory.database.schema import (
     EMPTY_STATE,
     StoreState,
-    check_copy,
     open_second,
     read_state,
 )
@@ -56,7 +56,7 @@ from distinv.inventory.state.tables import Tables
 from distinv.model import LedgerEntry, Page, datetime_of
 from distinv.runtime.backup import check_target, publish
 from distinv.runtime.download import download_backup
-from distinv.runtime.restore import first_problem, read_with, reporting_os_errors
+from distinv.runtime.restore import check_file, read_with, reporting_os_errors
 from distinv.wire.shared_limits import with_shared_limits
 
 _POLL_S = 0.01
@@ -108,7 +108,7 @@ def archive_store(
 
     async def save(copy: Path) -> None:
         copy_store(store, copy)
-        _verify(copy, store)
+        check_file(copy, store, "no history was removed")
 
     state = _state_of(store)
     if state.ballot != NO_BALLOT or state.archived_before is not None:
@@ -165,6 +165,7 @@ async def _archive(
 def _resume(path: Path, before: int | datetime) -> Record:
     """Check that the existing file `path` can be the archive, and return its last old record."""
     taken = f"{path} already exists and {{}}; choose another file name"
+    verify_checksum(path)
     try:
         state = _state_of(path)
     except (ConfigError, StorageError):
@@ -174,7 +175,7 @@ def _resume(path: Path, before: int | datetime) -> Record:
     last = _last_before(path, before)
     if last is None or last.seq + 1 != state.archived_before:
         raise ConfigError(taken.format("holds another part of the history"))
-    _verify(path, path)
+    check_file(path, path, "no history was removed")
     sync_file(path)
     sync_directory(path.absolute().parent)
     return last
@@ -209,13 +210,6 @@ def _state_of(path: Path) -> StoreState:
     return read_with(path, read_state)
 
 
-def _verify(path: Path, origin: Path) -> None:
-    report("checking the file")
-    read_with(path, lambda database: check_copy(database, str(origin)))
-    if (problem := read_with(path, first_problem)) is not None:
-        raise StorageError(f"{origin} is damaged ({problem}), so no history was removed")
-
-
 def _mark_as_archive(copy: Path, before: int) -> None:
     """Mark and sync the file. A live store or a rotating backup must never pass for an archive."""
     try:
@@ -225,6 +219,7 @@ def _mark_as_archive(copy: Path, before: int) -> None:
             database.execute("PRAGMA journal_mode = DELETE")  # The data must not stay in a log.
     except sqlite3.Error as error:
         raise StorageError(f"the archive cannot be written: {error}") from error
+    write_checksum(copy)
     report("writing to disk")
     sync_file(copy)
 
@@ -233,7 +228,9 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
     """Read up to `limit` ledger entries (all if 0) from an archive, a backup or a store's file.
 
     An archive gives only the entries that it took over. `filters` are those of `ledger`. The file
-    is not changed. Raises ConfigError, InvalidRequest or StorageError.
+    is checked first, by its checksum or else in full, and is not changed.
+
+    Raises ConfigError, InvalidRequest or StorageError.
     """
 
     def read(database: sqlite3.Connection) -> Page[LedgerEntry]:
@@ -252,5 +249,8 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
             if (after := page.next) is None or 0 < limit <= len(entries):
                 return Page(tuple(entries[: limit or None]), None, seq, page.archived_to)
 
-    _state_of(path)
+    with reporting_os_errors(path):
+        if not verify_checksum(path):
+            _state_of(path)  # This reports a missing file.
+            check_file(path, path, "cannot be read")
     return read_with(path, read)

@@ -24,7 +24,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import StoreState, check_copy, read_state
+from distinv.inventory.database.schema import NewerSchema, StoreState, check_copy, read_state
 from distinv.inventory.database.snapshot import write_snapshot
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.digest import stock_digest
@@ -38,6 +38,10 @@ from distinv.storage.journal import journal_storage
 T = TypeVar("T")
 
 _COPY_BYTES = 1 << 20
+DAMAGE_ADVICE = (
+    "A server with peers repairs itself. Otherwise keep the files, and run `distinv salvage` or "
+    "restore a backup"
+)
 
 
 @frozen
@@ -218,6 +222,23 @@ def copy_for_cluster(
     return evolve(summarize(target), dropped=dropped)
 
 
+def check_file(path: Path, origin: Path, outcome: str) -> None:
+    """Run every check on `path`, which is `origin` or a copy of it. Raises StorageError."""
+
+    def check(database: sqlite3.Connection) -> str | None:
+        report("checking the file")
+        try:
+            check_copy(database, str(origin))
+        except NewerSchema:
+            raise
+        except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
+            return str(error)
+        return first_problem(database)
+
+    if (problem := read_with(path, check)) is not None:
+        raise StorageError(f"{origin} is damaged and {outcome} ({problem}). {DAMAGE_ADVICE}")
+
+
 def first_problem(database: sqlite3.Connection) -> str | None:
     """Describe the first inconsistency in a store that has passed `check_copy`, if there is one."""
     try:
@@ -281,7 +302,7 @@ def read_with(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
     """Call `read` with a connection to the store. Raises StorageError."""
     try:
         return read_store(store, read)
-    except (OSError, sqlite3.Error) as error:
+    except (OSError, sqlite3.Error, UnicodeDecodeError) as error:
         raise StorageError(
             f"{store} cannot be read: {error}. It is damaged or is not a distinv store"
         ) from error

@@ -26,6 +26,7 @@ from distinv import (
 from distinv._util.progress import reporting_to
 from distinv.api.backend import backend_of
 from distinv.credentials import Claims, make_claims
+from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.runtime.backup import restore
 from distinv.runtime.download import download_backup
@@ -72,6 +73,7 @@ async def test_each_download_contains_all_acknowledged_commands(
         with pytest.raises(ConfigError, match="already exists"):
             await download_backup(cron, tmp_path / "first")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["first", "second"]
+    assert verify_checksum(info.path)
     assert restore(info.path, tmp_path / "node").digest == info.digest
 
 

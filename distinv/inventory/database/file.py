@@ -20,6 +20,7 @@ from distinv._util.durable import sync_descriptor, sync_path
 from distinv._util.platforms import require_posix
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
+from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_reader, open_second
 
 if sys.platform != "win32":
@@ -72,11 +73,15 @@ class StoreFile:
     """
 
     def __init__(self, path: str) -> None:
-        """Lock the file. Raises StorageError if another store is using it."""
+        """Lock the file. Raises StorageError if it is in use, or is a damaged backup."""
         self.path = path
         self._lock = FileLock(path)
         try:
             finish_install(path)
+            verify_checksum(Path(path))
+        except StorageError:
+            self._lock.close()
+            raise
         except OSError as error:
             self._lock.close()
             raise StorageError(f"the store {path} cannot be opened: {error}") from error

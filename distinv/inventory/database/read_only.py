@@ -19,6 +19,7 @@ from typing import TypeAlias, TypeVar
 from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import StorageError
+from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_reader
 
 T = TypeVar("T")
@@ -39,13 +40,14 @@ def read_store(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
     If the file is replaced or changed during the call, `read` is called again. That can happen only
     when a server starts or stops. No files are left next to the store.
 
-    Raises StorageError if the store cannot be opened, and sqlite3.Error if it is damaged. May also
-    raise OSError.
+    Raises StorageError if the store cannot be opened or fails its checksum, and sqlite3.Error for
+    other damage. May also raise OSError.
     """
     for _ in range(_TRIES):
         seen = _file_identity(store)
         has_log = seen[0]
         try:
+            verify_checksum(store)
             with _opened(store, has_log) as database:
                 value = read(database)
         except (sqlite3.Error, StorageError, OSError):
