@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from distinv.errors import ReservationExpired as ReservationExpired
     from distinv.errors import StaleVersion as StaleVersion
     from distinv.errors import StorageError as StorageError
+    from distinv.errors import StoreDamaged as StoreDamaged
     from distinv.errors import TimedOut as TimedOut
     from distinv.errors import TooManyKeys as TooManyKeys
     from distinv.errors import TooManyLines as TooManyLines

@@ -443,6 +443,16 @@ class CorruptLog(StorageError):
     code = "corrupt_log"
 
 
+class StoreDamaged(StorageError):
+    """Data that the call needs is damaged on disk. Calls that need other data still work.
+
+    A server repairs its store from an intact server. If there is none, keep the files and run
+    `distinv salvage`, or restore a backup.
+    """
+
+    code = "store_damaged"
+
+
 class LogLost(StorageError):
     """The shared log has lost records that it had acknowledged, so the server has stopped.
 

@@ -238,6 +238,5 @@ class StoreBackend(Backend):
         if commands and machine.cluster_settings != self._cluster_settings:
             commands = (self._cluster_settings, *commands)
         payload = encode_batch(list(commands))
-        return machine.apply(
-            make_entry(machine.position, NO_BALLOT, self._now(), EntryKind.COMMANDS, payload)
-        )
+        entry = make_entry(machine.position, NO_BALLOT, self._now(), EntryKind.COMMANDS, payload)
+        return machine.apply(entry, reject_damaged=True)

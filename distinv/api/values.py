@@ -314,7 +314,9 @@ _BY_CODE: dict[str, type[DistinvError]] = {
     kind.code: kind
     for kind in vars(errors).values()
     if isinstance(kind, type)
-    and issubclass(kind, errors.InvalidRequest | errors.NotFound | errors.Rejected)
+    and issubclass(
+        kind, errors.InvalidRequest | errors.NotFound | errors.Rejected | errors.StoreDamaged
+    )
     and "code" in vars(kind)  # A subclass that inherits its code must not replace its parent.
 }
 

@@ -5,11 +5,16 @@ and the same state digest on every server. Applying never uses a clock, random n
 
 Applied changes stay in memory and in one open SQLite transaction until `flush`. The log position is
 written in the same transaction, so any changes lost in a crash are applied again from the journal.
+
+Damage can interrupt a command or a write at any point, and SQLite then refuses to commit. The
+machine therefore recovers as it would from a crash: it reloads the committed state, and applies the
+entries since the last flush again (`_recover`).
 """
 
 from __future__ import annotations
 
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from typing import Self
 
 import msgspec
@@ -17,10 +22,11 @@ import msgspec
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable, Skip
 from distinv.entry import NO_BALLOT, Ballot, Entry, EntryKind, SnapshotHead, VoterSet, decode_voters
-from distinv.errors import InvalidRequest, StorageError, TooManyLines, UpgradeNeeded
+from distinv.errors import InvalidRequest, StorageError, StoreDamaged, TooManyLines, UpgradeNeeded
 from distinv.inventory.apply.archiving import remove_archived, use_horizon
 from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.connection import StoreConnection
+from distinv.inventory.database.damage import is_damage
 from distinv.inventory.database.schema import MEMORY, StoreState, add_indexes, read_state
 from distinv.inventory.database.snapshot import load_snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted, is_from_later_release
@@ -32,7 +38,7 @@ from distinv.inventory.protocol.outcomes import (
     Trimmed,
     encode_within,
 )
-from distinv.inventory.protocol.rejections import reason_of
+from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
@@ -97,6 +103,12 @@ class EntryApplier:
         """
         self._written_ahead = 0
         """Number of rows already written in the open transaction."""
+        self._unflushed: list[tuple[Entry, tuple[int, ...]]] = []
+        """The arguments with which `_apply` was called since the last flush."""
+        self._executing: int | None = None
+        """Stamp of the session command that is being applied."""
+        self.damage_rejections = 0
+        """Number of commands that were rejected because they need damaged rows."""
         self._connection = StoreConnection(path, durable=durable)
         self._database = self._connection.database
         try:
@@ -179,11 +191,17 @@ class EntryApplier:
 
     # --- applying the log ---------------------------------------------------------------------
 
-    def apply(self, entry: Entry, *, build_results: bool = True) -> list[Applied]:
+    def apply(
+        self, entry: Entry, *, build_results: bool = True, reject_damaged: bool = False
+    ) -> list[Applied]:
         """Apply the next log entry.
 
         Pass `build_results=False` if no client is waiting. This skips building the full outcomes,
         which `result` can still return later.
+
+        A command that needs damaged rows raises StoreDamaged, and makes the machine unusable. With
+        `reject_damaged`, the command is rejected instead. That outcome does not follow from the
+        log, so no other store may ever apply this entry.
 
         Raises StorageError if the entry is out of order, or UpgradeNeeded if it contains a command
         from a later release.
@@ -191,25 +209,40 @@ class EntryApplier:
         if entry.index != self.position.index + 1:
             raise StorageError(f"entry {entry.index} does not follow entry {self.position.index}")
         self._connection.check_usable()
-        try:
-            self._changed = True
-            self._pass_time(entry)
-            applied: list[Applied] = []
-            if entry.kind == EntryKind.COMMANDS:
-                self._apply_commands(entry, applied, build_results)
-            elif entry.kind == EntryKind.VOTERS:
-                self._apply_voters(entry)
-            if self._database.in_transaction:
-                self._tables.end_reads()
-            rows = len(self._tables.ledger.new)
-            # During a checkpoint, writing ahead of the flush would keep a transaction open, and
-            # stop SQLite from resetting the write-ahead log.
-            if rows >= self.limits.store_ahead_rows and not self._connection.is_checkpointing:
-                self._tables.write_ledger()
-                self._written_ahead += rows
-        except BaseException as error:
-            self._connection.fail(error)
-            raise
+        rejected: tuple[int, ...] = ()
+        while True:
+            try:
+                applied = self._apply(entry, rejected, build_results)
+                break
+            except BaseException as error:
+                stamp = self._executing
+                if reject_damaged and stamp is not None and stamp not in rejected:
+                    rejected += (stamp,)
+                elif self.damage:  # Otherwise it may be enough that `_recover` stops optional work.
+                    self._connection.fail(error)
+                    raise
+                self._recover(error)
+        self._unflushed.append((entry, rejected))
+        self.damage_rejections += len(rejected)
+        return applied
+
+    def _apply(self, entry: Entry, rejected: tuple[int, ...], build_results: bool) -> list[Applied]:
+        """Apply an entry, and reject the commands with the given stamps as damaged."""
+        self._changed, self._executing, self._rejected = True, None, rejected
+        self._pass_time(entry)
+        applied: list[Applied] = []
+        if entry.kind == EntryKind.COMMANDS:
+            self._apply_commands(entry, applied, build_results)
+        elif entry.kind == EntryKind.VOTERS:
+            self._apply_voters(entry)
+        if self._database.in_transaction:
+            self._tables.end_reads()
+        rows = len(self._tables.ledger.new)
+        # During a checkpoint, writing ahead of the flush would keep a transaction open, and stop
+        # SQLite from resetting the write-ahead log.
+        if rows >= self.limits.store_ahead_rows and not self._connection.is_checkpointing:
+            self._tables.write_ledger()
+            self._written_ahead += rows
         self.position = entry.position
         return applied
 
@@ -248,7 +281,9 @@ class EntryApplier:
         )
         for stamp, command in enumerate(commands, session_id(entry.index, 0)):
             if isinstance(command, SessionCommand):
+                self._executing = stamp
                 applied.append(self._apply_session_command(command, stamp, build_results))
+                self._executing = None
             elif isinstance(command, ClusterSettings):
                 self._apply_settings(command, entry.index)
             elif isinstance(command, Revocation):
@@ -371,12 +406,14 @@ class EntryApplier:
         time_us = self._execution.time_us
         session = sessions.admit(command.session, number, command.lowest, stamp, time_us)
         if type(session) is Skip:
-            return self._skip(command, session, build_results)
-        outcome: Recorded = (
-            self._apply_command(command.command, session.name)
-            if command.command
-            else Cancelled(time_us)
-        )
+            return self._skip(command, session, build_results and stamp not in self._rejected)
+        outcome: Recorded
+        if stamp in self._rejected:
+            outcome = self._execution.reject(Reason.STORE_DAMAGED, ())
+        elif command.command:
+            outcome = self._apply_command(command.command, session.name)
+        else:
+            outcome = Cancelled(time_us)
         most = self.limits.session_results_bytes
         if type(outcome) is Accepted:
             # Store only a summary, because `result` can rebuild the rest from the ledger.
@@ -397,7 +434,7 @@ class EntryApplier:
         session, number = command.session, command.number
         if reason is not Skip.DUPLICATE:
             return Applied(session, number, 0, b"", reason.value)
-        result = (build_results and self.result(session, number)) or b""
+        result = (build_results and self._reader.outcome(session, number)) or b""
         return Applied(session, number, 0, result, "result" if result else "dropped")
 
     def _apply_command(self, data: bytes, actor: str) -> Executed:
@@ -411,8 +448,46 @@ class EntryApplier:
 
     def result(self, session: int, number: int) -> bytes | None:
         """Return the encoded outcome of a session's command, or None if it is not stored."""
-        with self._connection.guard():
+        with self._reading():
             return self._reader.outcome(session, number)
+
+    # --- damage -------------------------------------------------------------------------------
+
+    @property
+    def damage(self) -> str:
+        """Description of the first damage that was found in the store, or ""."""
+        return self._connection.damage
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether the machine still works for everything that needs no damaged rows."""
+        return self._connection.fatal_error is None
+
+    @contextmanager
+    def _reading(self) -> Iterator[None]:
+        """Guard a read. If it meets damage, raise StoreDamaged but keep the machine usable."""
+        self._connection.check_usable()
+        if self.damage:
+            self.flush()  # Recovery is cheap if there is nothing to apply again.
+        try:
+            yield
+        except BaseException as error:
+            self._recover(error)
+            advice = "keep the store's files, and run `distinv salvage` or restore a backup"
+            raise StoreDamaged(f"{error}; {advice}") from error
+
+    def _recover(self, error: BaseException) -> None:
+        """Return to the state after the last entry. Raise any error other than damage again."""
+        if not is_damage(error):
+            self._connection.fail(error)
+            raise error
+        with self._connection.guard():
+            self._connection.damage = self.damage or str(error)
+            self._database.rollback()
+            if self._changed or not self.position.index:
+                self._load()
+                for entry, rejected in self._unflushed:
+                    self._apply(entry, rejected, build_results=False)
 
     # --- persistence --------------------------------------------------------------------------
 
@@ -420,11 +495,12 @@ class EntryApplier:
         """Commit all applied changes and the log position in one transaction."""
         with self._connection.guard():
             if self._changed or self._database.in_transaction:
-                self._write()
+                self._write_or_recover()
                 self._tables.trim()
                 self._connection.commit()
                 self._changed = False
                 self._written_ahead = 0
+                self._unflushed = []
 
     @property
     def flush_due(self) -> bool:
@@ -443,6 +519,13 @@ class EntryApplier:
     def abandon(self) -> None:
         """Close without flushing, as in a crash."""
         self._connection.close()
+
+    def _write_or_recover(self) -> None:
+        try:
+            self._write()
+        except Exception as error:
+            self._recover(error)
+            self._write()
 
     def _write(self) -> None:
         tables, keys = self._tables, self._keys

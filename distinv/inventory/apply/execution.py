@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from distinv.config import Limits
-from distinv.errors import NotFound, StorageError
+from distinv.errors import NotFound, StoreDamaged
 from distinv.inventory.apply import archiving, holds, operations, reversals, sourcing, stocktake  # noqa: F401 (they fill APPLY)
 from distinv.inventory.apply.transaction import APPLY, OperationRejected, Transaction
 from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Command, Metadata
@@ -195,7 +195,7 @@ class Execution:
     def build_outcome(self, accepted: Accepted) -> Accepted:
         """Build the full outcome of the command that `execute` has just accepted.
 
-        Raises StorageError if the store is damaged.
+        Raises StoreDamaged if the store is damaged.
         """
         transaction = self._transaction
         if transaction is None:
@@ -205,7 +205,7 @@ class Execution:
                     "the store is damaged: an idempotency key refers to ledger row "
                     f"{accepted.seq}, which is missing"
                 )
-                raise StorageError(message)
+                raise StoreDamaged(message)
             return replayed_outcome(record)
         locations = transaction.locations
         whole = Accepted(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable
 from contextlib import closing
 from functools import lru_cache
@@ -14,9 +13,10 @@ import msgspec
 from distinv.config import NO_KEY_LIMIT
 from distinv.credentials import Claims
 from distinv.entry import Position
-from distinv.errors import InvalidRequest, StorageError, TooManyLines
+from distinv.errors import InvalidRequest, StoreDamaged, TooManyLines
 from distinv.inventory.apply.entries import Applied, EntryApplier
 from distinv.inventory.database.check import problems
+from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file import StoreFile
 from distinv.inventory.database.schema import open_reader, read_state
 from distinv.inventory.database.snapshot import Snapshot
@@ -55,6 +55,7 @@ class StateMachine(EntryApplier):
 
     The limits affect how the log is applied, so all servers of a cluster must use the same limits.
     After a StorageError, every further call raises the same error until the file is reopened.
+    Only StoreDamaged can leave the machine usable; see `is_usable`.
     """
 
     _digest: Digest | None = None
@@ -103,11 +104,11 @@ class StateMachine(EntryApplier):
         denied = check_right(command, claims, self._record)
         if denied or not claims.locations:
             return denied
-        with self._connection.guard():
+        with self._reading():
             return check_locations(command, claims, self._tables, self.seq)
 
     def _record(self, seq: int) -> Record | None:
-        with self._connection.guard():
+        with self._reading():
             return self._tables.ledger.record(seq)
 
     def check_query_access(self, query: bytes, claims: Claims) -> str:
@@ -154,7 +155,7 @@ class StateMachine(EntryApplier):
             query = decode_query_untrusted(data, self.limits)
         except InvalidRequest as error:
             return encode_query_result(Failure(self.seq, error.code, str(error)))
-        with self._connection.guard():
+        with self._reading():
             result = encode_query_result(self._current_reader().run(query))
             self._tables.trim()
             if self._database.in_transaction:
@@ -163,6 +164,10 @@ class StateMachine(EntryApplier):
             message = "The result is too large for one message; request less at a time."
             return encode_query_result(Failure(self.seq, TooManyLines.code, message))
         return result
+
+    def failed_query(self, error: StoreDamaged) -> bytes:
+        """Return the encoded result of a query that has raised `error`."""
+        return encode_query_result(Failure(self.seq, error.code, str(error)))
 
     def result_for_protocol_2(self, result: bytes) -> bytes:
         """Re-encode a result for a client of protocol 1 or 2."""
@@ -181,7 +186,7 @@ class StateMachine(EntryApplier):
 
     def digest(self) -> Digest:
         """Compute the inventory digest from all levels. For a large store, use `digest_reader`."""
-        with self._connection.guard():
+        with self._reading():
             if self._digest is None or self._digest.seq != self.seq:
                 self._tables.write()
                 self._digest = Digest(self.seq, stock_digest(self._database))
@@ -234,7 +239,7 @@ class StateMachine(EntryApplier):
         with self._connection.guard():
             if self._changed or not self.position.index:
                 # If nothing was applied since the last write, the digest sum is still current.
-                self._write()
+                self._write_or_recover()
         position = _encode((self.position.index, self.time_us, self.seq, self._keys.count))
         if self.revoked:
             position += _encode(tuple(self.revoked.items()))
@@ -260,7 +265,7 @@ class StateMachine(EntryApplier):
         ledger = self._tables.ledger
         if (seq, number) > ledger.end(self.seq):
             return None
-        with self._connection.guard():
+        with self._reading():
             return ledger.checksum((seq, number))
 
     def has_history(self, seq: int, number: int, checksum: int) -> bool:
@@ -275,13 +280,13 @@ class StateMachine(EntryApplier):
     def last_record(self, up_to: int) -> Record | None:
         """Return the ledger record of the last accepted command with a seq of at most `up_to`."""
         self.flush()
-        with self._connection.guard():
+        with self._reading():
             return self._tables.ledger.reader.last_record(up_to)
 
     def problems(self) -> list[str]:
         """Return a description of each violated invariant. This reads the whole store."""
         self._sessions.check()
-        with self._connection.guard():
+        with self._reading():
             self._write()
             return list(problems(self._database, read_state(self._database), self.limits))
 
@@ -343,5 +348,5 @@ def _read_digest(file: StoreFile) -> Digest:
         try:
             database.execute("BEGIN")
             return Digest(read_state(database).seq, stock_digest(database))
-        except sqlite3.Error as error:
-            raise StorageError(f"the store {file.path} cannot be read: {error}") from error
+        except SQLITE_ERRORS as error:
+            raise storage_error(f"the store {file.path} cannot be read", error) from error

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from distinv.entry import Position
 from distinv.errors import DistinvError, StorageError
+from distinv.inventory.database.damage import SQLITE_ERRORS, is_damage, storage_error
 from distinv.inventory.database.file import StoreFile
 from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, open_database, read_state
 from distinv.inventory.database.snapshot import Snapshot, serialize, snapshot_of, write_snapshot
@@ -22,6 +22,7 @@ class StoreConnection:
         self._path = path
         self.fatal_error: DistinvError | None = None
         """Error raised by every call once the store has failed or been closed."""
+        self.damage = ""
         self.is_checkpointing = False
         self._changes_checkpointed = 0
         self.file = None if path == MEMORY else StoreFile(path)
@@ -82,7 +83,7 @@ class StoreConnection:
             try:
                 return file.checkpoint(position)
             except StorageError as error:
-                self.fatal_error = self.fatal_error or error
+                self.fail(error)
                 raise
             finally:
                 self.is_checkpointing = False
@@ -126,8 +127,10 @@ class StoreConnection:
 
     def fail(self, error: BaseException) -> None:
         """Record a fatal error. A SQLite error is raised again as StorageError."""
-        if isinstance(error, sqlite3.Error):
-            failure: DistinvError = StorageError(f"the store {self._path} failed: {error}")
+        if is_damage(error):
+            self.damage = self.damage or str(error)
+        if isinstance(error, SQLITE_ERRORS):
+            failure: DistinvError = storage_error(f"the store {self._path} failed", error)
             self.fatal_error = self.fatal_error or failure  # A checkpoint may have failed first.
             raise failure from error
         if isinstance(error, DistinvError):

@@ -20,6 +20,7 @@ from distinv._util.durable import sync_descriptor, sync_path
 from distinv._util.platforms import require_posix
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
+from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_reader, open_second
 
@@ -166,9 +167,9 @@ class StoreFile:
                     )
                     sync_descriptor(self._descriptor)
                     self._durable = position
-            except (OSError, sqlite3.Error) as error:
+            except (OSError, *SQLITE_ERRORS) as error:
                 self._failed = True
-                raise StorageError(f"the store {self.path} cannot be synced: {error}") from error
+                raise storage_error(f"the store {self.path} cannot be synced", error) from error
             return self._durable
 
     def check_path(self) -> None:

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -78,6 +78,6 @@ class OpeningRows(MutableMapping[K, V]):
         try:
             return decoder.decode(data)
         except (msgspec.MsgspecError, TypeError, ValueError) as error:
-            raise StorageError(
+            raise StoreDamaged(
                 f"the store is damaged: an opening balance of {self._kind} cannot be read: {error}"
             ) from error

@@ -16,7 +16,8 @@ from urllib.parse import quote
 import msgspec
 
 from distinv.entry import NO_BALLOT, NO_HASH, Ballot, Position, VoterSet
-from distinv.errors import StorageError
+from distinv.errors import StorageError, StoreDamaged
+from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.state.horizon import NO_HORIZON, Horizon
 from distinv.inventory.state.numbering import Skip
 from distinv.wire.batch import NO_PLUGINS, ChosenPlugins, Revoked
@@ -182,7 +183,7 @@ def read_state(database: sqlite3.Connection) -> StoreState:
     try:
         return EMPTY_STATE if row is None else _decode_state(row[0])
     except (msgspec.MsgspecError, TypeError, ValueError) as error:
-        raise StorageError(f"the store's state row is damaged: {error}") from error
+        raise StoreDamaged(f"the store's state row is damaged: {error}") from error
 
 
 def open_database(path: str, *, durable: bool) -> sqlite3.Connection:
@@ -205,8 +206,8 @@ def open_database(path: str, *, durable: bool) -> sqlite3.Connection:
         except BaseException:
             database.close()
             raise
-    except sqlite3.Error as error:
-        raise StorageError(f"the store {path} cannot be opened: {error}") from error
+    except SQLITE_ERRORS as error:
+        raise storage_error(f"the store {path} cannot be opened", error) from error
     return database
 
 
@@ -294,7 +295,7 @@ def check_copy(database: sqlite3.Connection, name: str) -> None:
         raise StorageError(f"{name} is empty")
     (found,) = database.execute("PRAGMA quick_check(1)").fetchone()
     if found != "ok":
-        raise StorageError(f"{name} is damaged: {found}")
+        raise StoreDamaged(f"{name} is damaged: {found}")
     # This runs in a worker thread, so it cannot use the event loop's template.
     with closing(_empty()) as own:
         state = read_state(database)
@@ -303,7 +304,7 @@ def check_copy(database: sqlite3.Connection, name: str) -> None:
         if state.horizon.has_opening:
             own.execute(OPENING_TABLE)
         if _definitions(own) != _definitions(database):
-            raise StorageError(f"{name} does not have the tables of an inventory store")
+            raise StoreDamaged(f"{name} does not have the tables of an inventory store")
 
 
 def _definitions(database: sqlite3.Connection) -> list[tuple[str, str, str]]:

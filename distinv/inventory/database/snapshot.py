@@ -22,8 +22,9 @@ from typing import Protocol
 from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.entry import SnapshotHead
-from distinv.errors import StorageError
+from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.database.check import copy_problems
+from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file import FileLock, replace_store, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import (
@@ -143,8 +144,8 @@ def write_snapshot(store: str, path: Path, *, durable: bool = True) -> SnapshotF
         except BaseException:
             part.unlink(missing_ok=True)
             raise
-    except (OSError, sqlite3.Error) as error:
-        raise StorageError(f"the snapshot {path} cannot be written: {error}") from error
+    except (OSError, *SQLITE_ERRORS) as error:
+        raise storage_error(f"the snapshot {path} cannot be written", error) from error
     return SnapshotFile(path, head)
 
 
@@ -152,8 +153,8 @@ def copy_store(store: Path, path: Path) -> None:
     """Copy the committed contents of a store's file, without syncing. Raises StorageError."""
     try:
         _copy(str(store), path)
-    except (OSError, sqlite3.Error) as error:
-        raise StorageError(f"the copy {path} cannot be written: {error}") from error
+    except (OSError, *SQLITE_ERRORS) as error:
+        raise storage_error(f"the copy {path} cannot be written", error) from error
 
 
 def snapshot_of(data: bytes, state: StoreState) -> SnapshotBytes:
@@ -325,7 +326,6 @@ def _check(database: sqlite3.Connection, head: SnapshotHead) -> None:
             )
         problem = next(copy_problems(database, state), None)
         if problem is not None:
-            raise StorageError(f"the snapshot is inconsistent: {problem}")
-    # SQLite's error message can itself be invalid UTF-8.
-    except (sqlite3.Error, UnicodeDecodeError) as error:
-        raise StorageError(f"the snapshot is damaged: {error}") from error
+            raise StoreDamaged(f"the snapshot is inconsistent: {problem}")
+    except SQLITE_ERRORS as error:
+        raise StoreDamaged(f"the snapshot is damaged: {error}") from error

@@ -16,7 +16,7 @@ from zlib import crc32
 
 import msgspec
 
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 from distinv.inventory.protocol.commands import OPERATION_SINCE, Metadata
 from distinv.inventory.protocol.commands import Kind as Kind
 from distinv.inventory.protocol.declarations import ArrayStruct
@@ -119,14 +119,14 @@ _decode_effects = msgspec.msgpack.Decoder(tuple[Effect, ...]).decode
 
 
 def decode_effects(seq: int, body: bytes) -> tuple[Effect, ...]:
-    """Decode the body of a ledger row. Raises StorageError if it is damaged."""
+    """Decode the body of a ledger row. Raises StoreDamaged if it is damaged."""
     try:
         effects: tuple[Effect, ...] = _decode_effects(body)
     except (msgspec.MsgspecError, ValueError) as error:
-        raise StorageError(f"the ledger row at seq {seq} is damaged: {error}") from error
+        raise StoreDamaged(f"the ledger row at seq {seq} is damaged: {error}") from error
     for effect in effects:
         if effect.kind not in KIND_NAMES:
-            raise StorageError(f"the ledger row at seq {seq} has unknown kind {effect.kind}")
+            raise StoreDamaged(f"the ledger row at seq {seq} has unknown kind {effect.kind}")
     return effects
 
 

@@ -28,6 +28,7 @@ from distinv.errors import (
     ReservationClosed,
     ReservationExpired,
     StaleVersion,
+    StoreDamaged,
     TooManyKeys,
     TooManyLines,
     UnknownCount,
@@ -148,6 +149,8 @@ class Reason(IntEnum):
     BOUND = 95
     LINE_SUPERSEDED = 96
     COUNT_VERSION = 97
+    # Added in protocol 4.
+    STORE_DAMAGED = 98
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -348,6 +351,11 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         "shelves again, and record the total.",
     ),
     Reason.COUNT_VERSION: (StaleVersion, "Stocktake {} has version {}, not {}. Review it again."),
+    Reason.STORE_DAMAGED: (
+        StoreDamaged,
+        "The command needs data that is damaged on disk, so this attempt had no effect. Keep the "
+        "store's files, and run `distinv salvage` or restore a backup.",
+    ),
     Reason.EMPTY_BARCODE: (InvalidRequest, "A barcode must not be blank."),
     Reason.TOO_MANY_BARCODES: (InvalidRequest, "An item can have at most {} barcodes."),
 }

@@ -18,7 +18,7 @@ from typing import NamedTuple
 import msgspec
 
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 from distinv.inventory.database.schema import StoreState
 from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.key_filter import KeyFilter
@@ -140,7 +140,7 @@ class KeyTable:
         for seq in self._index.newest_first(key, self._tables.ledger.horizon.seq + 1):
             record = self._tables.ledger.record(seq)
             if record is None:
-                raise StorageError(
+                raise StoreDamaged(
                     f"the store is damaged: a key refers to missing ledger row {seq}"
                 )
             if record.time_us <= self.expired_us or self._is_due(record.time_us, now_us):

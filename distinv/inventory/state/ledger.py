@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from distinv.config import Limits
-from distinv.errors import InvalidRequest, StorageError
+from distinv.errors import InvalidRequest, StoreDamaged
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Record, ledger_rows
 from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow, LedgerUntilQuery
 from distinv.inventory.state.horizon import Horizon
@@ -197,7 +197,7 @@ class _Chain:
                 return
             record = self._reader.record(seq)
             if record is None:
-                raise StorageError(
+                raise StoreDamaged(
                     f"the ledger is damaged: a line links to seq {seq}, which is missing"
                 )
             self._step(record)
@@ -234,7 +234,7 @@ class _Chain:
             if seq == record.seq:
                 previous = self._previous(record, location)
                 if previous is not None and previous >= seq:
-                    raise StorageError(f"the ledger is damaged: cycle at seq {seq}")
+                    raise StoreDamaged(f"the ledger is damaged: cycle at seq {seq}")
                 if previous:
                     self._heads[location] = previous
                 else:

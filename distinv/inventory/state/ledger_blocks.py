@@ -19,7 +19,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 from distinv.inventory.protocol.history import Record, decode_effects
 
 Row: TypeAlias = tuple[int, int, str, bytes]
@@ -201,7 +201,7 @@ def _inflate(last_seq: int, body: bytes) -> list[Row]:
         if not (inflater.eof and rows and rows[-1][0] == last_seq):
             raise ValueError("it is incomplete")
     except (zlib.error, msgspec.MsgspecError, TypeError, ValueError) as error:
-        raise StorageError(
+        raise StoreDamaged(
             f"the ledger block that ends at seq {last_seq} is damaged: {error}"
         ) from error
     return rows

@@ -29,7 +29,7 @@ from itertools import chain
 from typing import ClassVar, TypeAlias
 
 from distinv.config import Limits
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
@@ -145,7 +145,7 @@ class HashIndex:
     def replay_step(self, shard: int, step: bytes) -> None:
         """Replay a stored step in memory: add its entries to the shards, then empty `shard`."""
         if not isinstance(step, bytes) or len(step) % self.ENTRY_BYTES:
-            raise StorageError("the store is damaged: a row of index_steps is invalid")
+            raise StoreDamaged("the store is damaged: a row of index_steps is invalid")
         for entry in self._unpack(step):
             self._put(entry)
         self._take_shard(shard)
@@ -403,7 +403,7 @@ class LedgerIndex:
     )
 
     def __init__(self, database: sqlite3.Connection, indexed_after: int) -> None:
-        """Rebuild the shards in memory. Raises StorageError if the store is damaged."""
+        """Rebuild the shards in memory. Raises StoreDamaged if the store is damaged."""
         self._database = database
         self.indexed_after = indexed_after
         self.keys = KeyIndex(database)

@@ -13,7 +13,7 @@ from typing import Generic, TypeVar
 import msgspec
 from msgspec.structs import astuple
 
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 from distinv.inventory.protocol.compatibility import PROTOCOL_2_FIELDS, in_protocol_2
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
@@ -137,13 +137,13 @@ class NumberedTable(Generic[R]):
     def read(self, where: str, *values: object) -> Iterator[R]:
         """Yield the rows that match an SQL clause, including archived rows that are still stored.
 
-        Raises StorageError for a damaged row.
+        Raises StoreDamaged for a damaged row.
         """
         rows = self._database.execute(f"SELECT id, body FROM {self._name} {where}", values)
         for number, body in rows:
             try:
                 yield self._decode(body)
             except (msgspec.MsgspecError, ValueError) as error:
-                raise StorageError(
+                raise StoreDamaged(
                     f"the store is damaged: row {number} of {self._name} cannot be read: {error}"
                 ) from error

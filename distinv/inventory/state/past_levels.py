@@ -17,7 +17,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from distinv.config import Limits
-from distinv.errors import InvalidRequest, StorageError
+from distinv.errors import InvalidRequest, StoreDamaged
 from distinv.inventory.database.replay import StoredReplay
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Effect, LineEffect, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
@@ -167,7 +167,7 @@ class Past:
         try:
             return self._follow(key, version, chain)
         except _BrokenLink as error:
-            raise StorageError(f"the ledger is damaged: {error}") from None
+            raise StoreDamaged(f"the ledger is damaged: {error}") from None
 
     def _is_unlinked(self, seq: int) -> bool:
         index = self._ledger.index

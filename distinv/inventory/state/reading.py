@@ -14,7 +14,7 @@ from distinv.core.sessions import SessionTable
 from distinv.errors import (
     InvalidRequest,
     NotFound,
-    StorageError,
+    StoreDamaged,
     UnknownItem,
     lost_seq,
 )
@@ -346,7 +346,7 @@ class Reader:
             if after is None or (number < after if query.newest_first else number > after):
                 row = next(self._tables.reservations.rows.read("WHERE id = ?", number), None)
                 if row is None:
-                    raise StorageError(f"the store is damaged: reservation {number} is missing")
+                    raise StoreDamaged(f"the store is damaged: reservation {number} is missing")
                 yield row
 
     def counts(self, query: CountsQuery) -> Counts:

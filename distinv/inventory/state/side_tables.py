@@ -7,7 +7,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 from distinv.inventory.state.cells import contribution
 
 Quantities: TypeAlias = tuple[tuple[str, str, int], ...]
@@ -99,7 +99,7 @@ class PartialReversals:
             return () if row is None else decode_quantities(row[0])
         except (msgspec.MsgspecError, TypeError, ValueError) as error:
             message = f"the store is damaged: a reversal of seq {seq} cannot be read: {error}"
-            raise StorageError(message) from error
+            raise StoreDamaged(message) from error
 
     def put(self, seq: int, by_seq: int, lines: Quantities | None) -> Quantities | None:
         """Set or remove an unwritten row, and return its previous value."""

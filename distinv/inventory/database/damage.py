@@ -1,0 +1,31 @@
+"""Recognition of the SQLite errors that mean bad bytes, as opposed to a full or failing disk."""
+
+from __future__ import annotations
+
+import sqlite3
+
+from distinv.errors import StorageError, StoreDamaged
+
+SQLITE_ERRORS = (sqlite3.Error, UnicodeDecodeError)
+"""The errors that `sqlite3` raises. An error message of a damaged file may be invalid UTF-8."""
+_DAMAGE_CODES = (
+    sqlite3.SQLITE_CORRUPT,
+    sqlite3.SQLITE_NOTADB,
+    sqlite3.SQLITE_CONSTRAINT,
+    sqlite3.SQLITE_TOOBIG,
+)
+_DAMAGE_TEXTS = ("Could not decode", "unsupported file format", "no such table", "no such column")
+"""The beginnings of the messages for which SQLite or Python has no specific error code."""
+
+
+def is_damage(error: BaseException) -> bool:
+    """Return whether an error from reading or writing a store shows that the store is damaged."""
+    if isinstance(error, sqlite3.Error):
+        code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+        return code in _DAMAGE_CODES or str(error).startswith(_DAMAGE_TEXTS)
+    return isinstance(error, StoreDamaged | UnicodeDecodeError)
+
+
+def storage_error(what: str, error: BaseException) -> StorageError:
+    """Return StoreDamaged or a plain StorageError for a cause, with `what` before its message."""
+    return (StoreDamaged if is_damage(error) else StorageError)(f"{what}: {error}")
