@@ -7,10 +7,13 @@ have no reason to change are defined where they are used.
 
 from __future__ import annotations
 
-from attrs import evolve, fields, frozen
+from typing import Any
+
+from attrs import evolve, field, fields_dict, frozen
 
 from distinv._util.deprecation import renamed_members
 from distinv._util.field_types import NUMBER_MAX
+from distinv._util.given_fields import given_first, records_given
 from distinv.errors import ConfigError
 
 MILLISECOND = 1_000
@@ -204,9 +207,10 @@ class Timing:
 
 @frozen(kw_only=True, cache_hash=True)
 class SharedLimits:
-    """Limits that affect the outcome of commands, and must be equal on all servers of a cluster.
+    """Limits that affect the outcome of commands, and are stored with the inventory.
 
-    Set them through `Limits`, which inherits these fields. `math.inf` means no limit.
+    Set them through `Limits`, which inherits these fields. `math.inf` means no limit. An omitted
+    limit keeps its stored value, so the defaults apply only to a new inventory.
 
     Servers exchange only the values that differ from the defaults, so a default must never change.
 
@@ -268,14 +272,14 @@ class SharedLimits:
 
     def __attrs_post_init__(self) -> None:
         """Validate the limits, and convert them to 63-bit integers as the protocol requires."""
-        for field in fields(SharedLimits):
-            value, least = getattr(self, field.name), 1 if field.name == "sessions_max" else 0
+        for name in fields_dict(SharedLimits):
+            value, least = getattr(self, name), 1 if name == "sessions_max" else 0
             if not isinstance(value, int | float) or not value >= least:
                 raise ConfigError(
-                    f"Limits.{field.name} must be a number of at least {least}, not {value!r}; "
+                    f"Limits.{name} must be a number of at least {least}, not {value!r}; "
                     "use math.inf for no limit"
                 )
-            object.__setattr__(self, field.name, int(min(value, NUMBER_MAX)))
+            object.__setattr__(self, name, int(min(value, NUMBER_MAX)))
 
 
 @renamed_members(
@@ -284,7 +288,8 @@ class SharedLimits:
     snapshot_takers="snapshot_receivers",
     births_refused="bootstrap_rejections_max",
 )
-@frozen(kw_only=True, cache_hash=True)
+@records_given
+@frozen(kw_only=True, cache_hash=True, field_transformer=given_first)
 class Limits(SharedLimits):
     """Size limits for queues, caches, pages and commands.
 
@@ -429,6 +434,7 @@ class Limits(SharedLimits):
     """
     cluster_name_bytes: int = 100
     """Maximum size of a cluster name or a server name. Both must fit in a one-datagram beacon."""
+    _given: Any = field(default=(), alias="_given", eq=False, repr=False)
 
 
 @frozen(kw_only=True)

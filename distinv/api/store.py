@@ -29,12 +29,13 @@ from distinv.model import Receipt
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,
+    LimitChange,
     LogCommand,
     OpenCommand,
     SessionCommand,
     encode_batch,
 )
-from distinv.wire.shared_limits import encode_limits
+from distinv.wire.shared_limits import changed, given_limits
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 T = TypeVar("T")
@@ -58,7 +59,8 @@ class InventoryStore(BlockingInventory):
             memory.
         name: Name to record as the `actor` of ledger entries.
         clock: Function that returns the current time in microseconds since 1970.
-        limits: Limits to use instead of the defaults.
+        limits: Limits to change. The file stores the shared limits with the next command, and an
+            omitted one keeps its stored value.
 
     Raises:
         StorageError: The file cannot be opened, is not an inventory store, has an unsupported
@@ -115,9 +117,10 @@ class StoreBackend(Backend):
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
         self.machine = StateMachine(path, limits, durable=True)
-        self._cluster_settings = ClusterSettings(
-            NEWEST_PROTOCOL, encode_limits(limits or LIMITS, NEWEST_PROTOCOL)
-        )
+        given, stored = given_limits(limits or LIMITS), self.machine.cluster_settings.limits
+        self._cluster_settings = ClusterSettings(NEWEST_PROTOCOL, changed(stored, given))
+        # In a cluster's backup, the limits that were set by command yield only to another command.
+        self._overrides = (LimitChange(given),) if self.machine.chosen_limits else ()
         self._name = name
         self._clock = StoreClock(clock)
         self._lock = RLock()
@@ -236,7 +239,7 @@ class StoreBackend(Backend):
         machine = self.machine
         # A store has no peers to agree with, so its own settings take effect immediately.
         if commands and machine.cluster_settings != self._cluster_settings:
-            commands = (self._cluster_settings, *commands)
+            commands = (self._cluster_settings, *self._overrides, *commands)
         payload = encode_batch(list(commands))
         entry = make_entry(machine.position, NO_BALLOT, self._now(), EntryKind.COMMANDS, payload)
         return machine.apply(entry, reject_damaged=True)

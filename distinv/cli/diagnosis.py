@@ -399,10 +399,7 @@ def _filling_limit(use: LimitUse) -> Finding:
     rejected, remedy = _REJECTED_AND_REMEDY.get(use.name, ("some commands", "Reduce its use"))
     if (use.name, use.maximum) == ("keys_max", KEYS_MAX_BEFORE_PROTOCOL_3):
         remedy = "Unless you set this limit yourself, upgrade all servers to remove it"
-    advice = (
-        f"{remedy}, or restart every server with a higher `--limit {use.name}=N`. The new value "
-        'applies from the next command on; see "Changing a shared limit" in docs/configuration.md'
-    )
+    advice = f"{remedy}, or raise the limit with `distinv limits {use.name}=N`"
     if 100 * use.used >= _FULL_PERCENT * use.maximum:
         return bad(f"{describe_use(use)}, so {rejected} can be rejected. {advice}")
     return warning(f"{describe_use(use)}. When it is full, {rejected} are rejected. {advice}")
@@ -490,7 +487,7 @@ def _other_limits(replies: Sequence[StatusReply]) -> list[Finding]:
     return [
         bad(
             f"{each}. Configure the same limits on all servers, and restart any server that you "
-            "changed; see docs/configuration.md"
+            "changed, or set the limit with `distinv limits`; see docs/configuration.md"
         )
         for each in other_limits(newest, replies)
     ]

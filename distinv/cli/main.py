@@ -25,6 +25,7 @@ from distinv.cli import (
     doctor,
     files,
     keys,
+    limits,
     members,
     plugins,
     recovery,
@@ -53,7 +54,7 @@ from distinv.errors import (
 )
 
 _COMMANDS = (
-    *(serve, web, status, top, doctor, members, switch, recovery, archive),
+    *(serve, web, status, top, doctor, members, switch, limits, recovery, archive),
     *(stock, reservations, counts, thresholds, watch, files, verify),
     *(keys, credentials, plugins, completion, simulate, torture, demo),
 )
@@ -75,7 +76,7 @@ _GROUPS = {
     ),
     "control access": ("keygen", "key", "credential", "revoke", "whoami"),
     "maintain and recover a cluster": (
-        *("promote", "remove", "leave", "hand-over", "switch"),
+        *("promote", "remove", "leave", "hand-over", "switch", "limits"),
         *("backup", "restore", "recover", "verify", "archive"),
     ),
     "demos, testing and setup": ("demo", "simulate", "torture", "plugins", "completion"),

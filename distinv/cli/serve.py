@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from distinv._util.hosts import format_address
 from distinv._util.platforms import require_posix
 from distinv.cli.background import output_in_background
-from distinv.cli.limit_option import add_limits, with_limits
+from distinv.cli.limits import add_limits, with_limits
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
 from distinv.cli.options import (
     Commands,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Iterable
@@ -18,6 +19,7 @@ from distinv._util.clock import monotonic_us
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import random_id, randomness
 from distinv._util.eventloop import Detached, close_stack, task_check
+from distinv._util.field_types import NUMBER_MAX
 from distinv.api.methods import AsyncInventory
 from distinv.client.backend import ClientBackend, wrong_event_loop
 from distinv.client.backend import Tracer as Tracer
@@ -60,6 +62,7 @@ from distinv.wire.endpoint import Endpoint
 from distinv.wire.events import Notice
 from distinv.wire.keyring import seal_for
 from distinv.wire.messages import KeyAnswer, StatusReply
+from distinv.wire.shared_limits import named_limits
 
 _NO_COMMIT = "The cluster did not commit a log entry in time."
 _PLUGIN = re.compile(r"[A-Za-z0-9_-]{1,32}")
@@ -476,15 +479,31 @@ class InventoryClient(AsyncInventory):
                     f"The {kind} must be the name of a registered plugin, got {name!r:.60}. "
                     "`distinv plugins` lists the names."
                 )
-        try:
-            both = f"{election or ''}/{multicast or ''}"
-            await self._admin_request("switch", None, timeout, name=both)
-        except InvalidRequest as error:
-            if str(error).endswith(" 'switch'"):  # The leader does not know the request.
-                raise InvalidRequest(
-                    "The leader's release cannot switch plugins. Upgrade all servers first."
-                ) from None
-            raise
+        both = f"{election or ''}/{multicast or ''}"
+        await self._admin_request("switch", None, timeout, name=both)
+
+    async def limits(
+        self, /, *, confirmed: bool = False, timeout: float | None = None, **changes: float
+    ) -> dict[str, int]:
+        """Change the named shared limits on every server, and return all shared limits.
+
+        The change is stored in the log, and overrides the servers' own options from then on.
+
+        Args:
+            confirmed: Allow a lower `keys_kept_us`, which permanently forgets older keys.
+            timeout: Seconds to wait. The default is the client's timeout.
+            changes: New values for fields of `SharedLimits`. Pass none to only read the limits.
+
+        Raises:
+            ConfigError: A name or a value is invalid.
+            InvalidRequest: The change needs `confirmed`, or a server runs an earlier release.
+            PermissionDenied: The credential lacks the right `operate`.
+            OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
+        """
+        named_limits(changes)
+        text = json.dumps({name: int(min(value, NUMBER_MAX)) for name, value in changes.items()})
+        answer = await self._admin_request("limits", None, timeout, confirmed=confirmed, name=text)
+        return dict(json.loads(answer))
 
     async def whoami(self, *, timeout: float | None = None) -> Claims | None:
         """Ask the cluster how it has authenticated this client.

@@ -15,6 +15,7 @@ from distinv.model import datetime_of
 from distinv.transport.api import Address
 from distinv.wire.messages import KeyUser, ServerInfo, StatusReply
 from distinv.wire.shared_limits import LimitUse, differences
+from distinv.wire.versions import Since
 
 UNREACHABLE = "unreachable"
 SERVING = ("leader", "relay")
@@ -401,19 +402,16 @@ def other_limits(newest: StatusReply, replies: Sequence[StatusReply]) -> tuple[s
     """
     if not newest.clock_us:
         return ()
-    differs = (
-        "is excluded because its limits differ from those of"
-        if newest.log is None
-        else "has different limits from"
-    )
-    return tuple(
-        [
-            f"{reply.name} {differs} {newest.name}: "
-            + differences(newest.limits, reply.limits, f"at {newest.name}", f"at {reply.name}")
-            for reply in replies
-            if reply.clock_us and reply.limits != newest.limits
-        ]
-    )
+    found = []
+    for reply in replies:
+        is_joining = reply.protocol < Since.LIMIT_CHANGES <= newest.protocol
+        if reply.clock_us and reply.limits != newest.limits and not is_joining:
+            differs = "is excluded because its limits differ from those of"
+            if newest.log is not None or (reply.leader and reply.protocol):
+                differs = "has different limits from"
+            how = differences(newest.limits, reply.limits, f"at {newest.name}", f"at {reply.name}")
+            found.append(f"{reply.name} {differs} {newest.name}: {how}")
+    return tuple(found)
 
 
 def known_servers(

@@ -13,17 +13,13 @@ from distinv.core.replica import Replica
 from distinv.entry import NO_BALLOT, ORIGIN, EntryKind, NodeId, VoterSet, encode_voters, make_entry
 from distinv.storage.api import BootstrapRecord
 from distinv.wire.messages import BootstrapOffer, BootstrapReply, Join
-from distinv.wire.shared_limits import encode_limits
-from distinv.wire.versions import Since
 
 
 def on_beacon(node: Replica, event: BeaconSeen) -> None:
     beacon = event.beacon
     if beacon.cluster_name != node.cluster_name or event.source == node.self_id:
         return
-    if beacon.newest_protocol >= Since.LIMITS_REPORTED and beacon.limits != encode_limits(
-        node.limits
-    ):
+    if node.limit_options.excludes(beacon):
         if node.bootstrap is not None:
             node.bootstrap.wait(node.now)
         return

@@ -7,7 +7,7 @@ service. The base class holds their common state: the local log, its durability,
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from random import Random
 from typing import Any
 
@@ -18,6 +18,7 @@ from distinv.core.bootstrap import Bootstrap
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
 from distinv.core.events import Effect, Event, InvariantBroken, LogMessage, ServerState
+from distinv.core.limit_options import LimitOptions
 from distinv.core.log import Log
 from distinv.core.protocols import Holdout
 from distinv.core.quorum import Membership
@@ -71,6 +72,7 @@ class Sequencer(ABC):
         self.cluster_name = startup.cluster_name
         self.timing = timing = startup.timing
         self.limits = limits = startup.limits
+        self.limit_options = LimitOptions(limits)
         self.now = now = startup.now
         self.protocol = startup.speaks[1]
         """The newest protocol version that this server supports."""
@@ -165,10 +167,10 @@ class Sequencer(ABC):
         """
         return True
 
-    @property
-    def limits_agree(self) -> bool:
-        """Whether all servers that take part in the cluster have this server's shared limits."""
-        return True
+    def limits_agree(self, supporters: Container[NodeId]) -> bool:
+        """Return whether enough servers share a pending limit, given the peers that announce it."""
+        agreeing = [each for each in self.voters if each == self.self_id or each in supporters]
+        return 2 * len(agreeing) > len(self.voters)
 
     @property
     def protocol_confirmed(self) -> bool:

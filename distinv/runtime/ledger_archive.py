@@ -116,9 +116,7 @@ def archive_store(
             f"{store} is a server's store, a backup or an archive, and must not be changed; to "
             "archive a cluster's history, use --cluster"
         )
-    with InventoryStore(
-        store, name=name, limits=with_shared_limits(LIMITS, state.limits)
-    ) as opened:
+    with InventoryStore(store, name=name) as opened:
         archived = run_now(_archive(backend_of(opened), save, before, path, _STORE_STEP_LINES))
         start = opened.machine.horizon.removed[0]
         while (horizon := opened.machine.horizon).due_us != NEVER:

@@ -1,4 +1,4 @@
-"""Admin requests: voter changes, leadership transfers, departures and revocations.
+"""Admin requests: voter changes, leadership transfers, departures, limits and revocations.
 
 Only a leader grants these requests. A request whose effect is already in place succeeds, so a
 client can safely retry it with any later leader.
@@ -9,15 +9,20 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from contextlib import suppress
 
-from distinv.config import Limits
+import msgspec
+from attrs import fields_dict
+
+from distinv.config import Limits, SharedLimits
 from distinv.core import events
 from distinv.credentials import SEEN, encode_claims, encode_revoked
 from distinv.entry import NodeId
+from distinv.errors import ConfigError
 from distinv.server.context import LeadershipView
 from distinv.server.permissions import Permissions
-from distinv.wire.batch import KeyDrop, Revocation
+from distinv.wire.batch import KeyDrop, LimitChange, LogCommand, Revocation
 from distinv.wire.messages import AdminRequest, Answer, Message, QueryFailed
 from distinv.wire.seal import FINGERPRINT_BYTES
+from distinv.wire.shared_limits import named_limits
 from distinv.wire.versions import Since
 
 RETRY_REASONS = ("not_leader", "no_leader", "not_yet", "overloaded")
@@ -26,6 +31,10 @@ RETRY_REASONS = ("not_leader", "no_leader", "not_yet", "overloaded")
 UNKNOWN = "unknown_server"
 
 _UNRESTRICTED_REQUESTS = ("whoami", "check")
+_FORGETS_KEYS = (
+    "lowering keys_kept_us from {} microseconds permanently forgets older idempotency keys, so a "
+    "retried order may be sold twice; confirm with --yes (or confirmed=True)"
+)
 
 
 class AdminRequests:
@@ -38,7 +47,6 @@ class AdminRequests:
         self._key_print = key_print
         self._limit = limits.servers_max
         self._revoked_max = limits.revoked_max
-        self._name_chars = limits.name_chars
         self._permissions = permissions
         self._waiting: dict[int, tuple[NodeId, AdminRequest]] = {}
         self._next_request_id = 1
@@ -67,7 +75,7 @@ class AdminRequests:
 
     def on_request(
         self, client: NodeId, request: AdminRequest, view: LeadershipView, term: int | None = None
-    ) -> events.VoteChange | events.TransferLeadership | Revocation | KeyDrop | None:
+    ) -> events.VoteChange | events.TransferLeadership | LogCommand | None:
         """Handle an admin request, and return the resulting core event or log command, if any.
 
         `term` is the current term if the cluster uses a shared log. In that case, even a revocation
@@ -97,6 +105,8 @@ class AdminRequests:
             return self._on_revocation(client, request, view, term)
         if request.what == "drop_key":
             return self._on_key_drop(client, request, view)
+        if request.what == "limits":
+            return self._on_limits(client, request, view)
         server = NodeId(request.server)
         request_id = self._next_request_id
         event: events.VoteChange | events.TransferLeadership
@@ -148,6 +158,31 @@ class AdminRequests:
             return KeyDrop(fingerprint)
         return None
 
+    def _on_limits(
+        self, client: NodeId, request: AdminRequest, view: LeadershipView
+    ) -> LimitChange | None:
+        """Answer with the shared limits if the changes are applied. Otherwise, ask for a retry."""
+        machine = self._permissions.machine
+        try:
+            values = msgspec.json.decode(request.name, type=dict[str, int])
+            changes = named_limits(values)
+        except (msgspec.MsgspecError, ConfigError) as error:
+            self.deny(client, request, f"invalid limits: {error}", view)
+            return None
+        kept_us = machine.limits.keys_kept_us
+        if all(each in machine.chosen_limits for each in changes):
+            limits = {name: getattr(machine.limits, name) for name in fields_dict(SharedLimits)}
+            self.outbox.append((client, Answer(request.number, msgspec.json.encode(limits))))
+        elif values.get("keys_kept_us", kept_us) < kept_us and not request.confirmed:
+            self.deny(client, request, _FORGETS_KEYS.format(kept_us), view)
+        elif max(view.protocol, machine.cluster_settings.protocol) < Since.LIMIT_CHANGES:
+            rejection = view.explain_protocol("changing a limit", Since.LIMIT_CHANGES)
+            self.deny(client, request, rejection or "overloaded", view)
+        else:
+            self.request_retry(client, request, view)
+            return LimitChange(changes)
+        return None
+
     # --- revocations --------------------------------------------------------------------------
 
     def _on_revocation(
@@ -161,8 +196,8 @@ class AdminRequests:
         rejection = ""
         if not request.name:
             rejection = "the name of the credential is required"
-        elif len(request.name) > self._name_chars:
-            rejection = f"the name exceeds {self._name_chars} characters"
+        elif len(request.name) > (longest := permissions.machine.limits.name_chars):
+            rejection = f"the name exceeds {longest} characters"
         elif protocol < Since.REVOCATIONS:
             rejection = view.explain_protocol(request.what, Since.REVOCATIONS) or "not_yet"
         elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:

@@ -47,7 +47,6 @@ class Announcer:
         self._targets = targets
         self._mark = mark
         self._timing = timing
-        self._limits = encode_limits(limits)
         self._random = context.random
         self._log = context.log
         self.announce_at = now
@@ -117,7 +116,8 @@ class Announcer:
             role=self.server_list.role(),
             commit=node.commit,
             no_quorum_us=self.server_list.leaderless.lasts_us(now),
-            limits=self._limits,
+            limits=encode_limits(node.limit_options.wanted),
+            pending_limits=node.limit_options.pending,
             mark=self._mark(),
             forked=forked,
         )
@@ -216,7 +216,7 @@ class Announcer:
             self.server_list.leaderless.lasts_us(node.now),
             node.now + node.clocks.own.raw_us,
             node.role.time_us if isinstance(node.role, Leader) else 0,
-            self._limits,
+            encode_limits(node.limit_options.wanted),
             settings.put_back_us,
             self._key_users.report(node.now, machine.revoked),
             node.log_status(),

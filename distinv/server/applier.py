@@ -19,6 +19,7 @@ from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.entry import SnapshotHead
 from distinv.server.client_handler import ClientHandler
+from distinv.server.cluster_settings import follow_limits
 from distinv.server.context import Context
 from distinv.server.control import Control
 from distinv.server.machine import Machine
@@ -59,6 +60,7 @@ class Applier:
         """Time until which the server expects more queries. Each query from a client extends this
         time.
         """
+        follow_limits(context, machine)
 
     def on_committed(self, effect: events.Committed, now: int) -> None:
         self.commit = max(self.commit, effect.index)
@@ -93,7 +95,10 @@ class Applier:
         if entry is None:
             entry = context.read_log(index, index, 1)[0]
         pending = client_handler.pending > 0
+        settings, chosen = machine.cluster_settings, machine.chosen_limits
         applied = machine.apply(entry, build_results=pending)
+        if machine.cluster_settings is not settings or machine.chosen_limits is not chosen:
+            follow_limits(context, machine)
         if machine.dropped_keys is not control.keys.dropped:
             control.keys.enforce(machine.dropped_keys)
         if machine.plugins is not control.plugins.chosen:
@@ -120,6 +125,7 @@ class Applier:
         """Switch to `machine`, which was opened on a received snapshot."""
         self.machine, self.commit, self.waiting = machine, head.position.index, False
         self._control.keys.enforce(machine.dropped_keys)
+        follow_limits(self._context, machine)
         base = BaseRecord(
             head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
         )

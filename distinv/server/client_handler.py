@@ -246,7 +246,7 @@ class ClientHandler:
             self._reject(client, key, message.copy, rejection)
         elif taken:
             self._opening[message.nonce] = _Waiter(client, message.copy)
-        elif len(message.name) > self._limits.name_chars:
+        elif len(message.name) > self._machine.limits.name_chars:
             self._reject(
                 client, key, message.copy, "invalid_request", "the client name is too long"
             )

@@ -16,7 +16,7 @@ from distinv.server.context import Context
 from distinv.server.machine import StoreDigest
 from distinv.server.running_plugins import RunningPlugins
 from distinv.server.switch_requests import SwitchRequests
-from distinv.wire.batch import KeyDrop, Revocation
+from distinv.wire.batch import LogCommand
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
     AdminRequest,
@@ -158,17 +158,24 @@ class Control:
             self._client_handler.reads.after_barrier(client, message.number, answer)
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
-        """Handle an admin request without catching up first. A serving leader is already up to
-        date.
-        """
-        self._decide_admin_request(client, message, now)
+        """Handle an admin request. For limits, first confirm that this server is not deposed."""
+
+        def decide() -> None:
+            # The rights of a disconnected client are no longer known.
+            if client == self._node.self_id or client in self._client_handler.clients:
+                self._decide_admin_request(client, message, self._node.now)
+
+        if message.what == "limits" and self._node.serving:
+            self._client_handler.reads.after_barrier(client, message.number, decide)
+        else:
+            self._decide_admin_request(client, message, now)
 
     def _decide_admin_request(
         self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
     ) -> None:
         self._update_leadership_view()
         request = self.admin.on_request(client, message, self._client_handler.view, term)
-        if isinstance(request, Revocation | KeyDrop):
+        if isinstance(request, LogCommand):
             self._client_handler.submitted.append(request)
         elif request is not None:
             self._step(request, now)

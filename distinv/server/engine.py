@@ -166,11 +166,11 @@ class Engine:
         self._maintenance = Maintenance(
             context, lambda: make_snapshot(self.machine), snapshot_sink, self.servers
         )
-        self._proposer = SettingsProposer(node, limits)
         self._ticks = Ticks(node, timing)
         self.leaving = Leaving(node, timing)
         self.peers = backend.peers(context, client_handler, targets, remembered, now)
         self._announcer = self.peers.announcer
+        self._proposer = SettingsProposer(node, self.peers.other_limits.supporters)
         self.plugins = RunningPlugins(context, self.multicaster, election)
         self.control = control = backend.control(
             context, client_handler, self._announcer, keyring, self.plugins

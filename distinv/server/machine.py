@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
+from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import Entry, Position
 from distinv.wire.batch import ChosenPlugins, ClusterSettings, Revoked
-from distinv.wire.shared_limits import LimitUse
+from distinv.wire.shared_limits import Limit, LimitUse
 
 
 class CommandResult(Protocol):
@@ -84,6 +85,13 @@ class Machine(Protocol):
     @property
     def plugins(self) -> ChosenPlugins:
         """The plugins that the log selects. Each switch replaces the object."""
+        ...
+
+    @property
+    def limits(self) -> Limits: ...
+    @property
+    def chosen_limits(self) -> tuple[Limit, ...]:
+        """The limits that `LimitChange` commands have set."""
         ...
 
     def limit_use(self) -> tuple[LimitUse, ...]:

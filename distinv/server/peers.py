@@ -58,7 +58,7 @@ class Peers:
         self.announcer = Announcer(
             context, client_handler, self.dissolving, targets, self._beacon_mark, now
         )
-        self.other_limits = OtherLimits(context.endpoint, limits, timing, context.log)
+        self.other_limits = OtherLimits(context)
         self.duplicates = DuplicateIdentity(
             node=context.node.self_id,
             boot=context.endpoint.boot,

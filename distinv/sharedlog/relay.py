@@ -27,7 +27,7 @@ that it reads. To the rest of the server, a serving relay looks like a leader.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import Any, NoReturn
 
 import msgspec
@@ -50,6 +50,7 @@ from distinv.transport.api import Address
 from distinv.wire.batch import (
     ClusterSettings,
     KeyDrop,
+    LimitChange,
     LogCommand,
     Revocation,
     SessionCommand,
@@ -218,9 +219,9 @@ class Relay(Sequencer):
         since = self._working_since
         return since is not None and self.now - since >= self.members.silence_us
 
-    @property
-    def limits_agree(self) -> bool:
-        return all(each.limits == self._sender.limits for each in self.members.alive(self.time_us))
+    def limits_agree(self, supporters: Container[NodeId]) -> bool:
+        own = encode_limits(self.limit_options.wanted, self.protocol)
+        return all(each.limits == own for each in self.members.alive(self.time_us))
 
     def announced(self, heard_at: Callable[[NodeId], Address | None]) -> list[ServerInfo]:
         time_us, found = self.time_us, []
@@ -397,7 +398,7 @@ class Relay(Sequencer):
             size += 64 + len(body)
             if batch and size > self._batch_bytes_max:
                 break
-            if type(command) in (ClusterSettings, Revocation, KeyDrop):
+            if type(command) in (ClusterSettings, Revocation, KeyDrop, LimitChange):
                 pending.ends_term = True
             batch.append(queue.popleft())
         if batch:
@@ -408,7 +409,8 @@ class Relay(Sequencer):
         if self.now >= self._addresses_at:
             self._addresses_at = self.now + self.timing.beacon_us
             addresses = tuple(self.settings.addresses()[: records.ADDRESSES_MAX])
-            self._sender = msgspec.structs.replace(self._sender, addresses=addresses)
+            limits = encode_limits(self.limit_options.wanted, self.protocol)
+            self._sender = msgspec.structs.replace(self._sender, addresses=addresses, limits=limits)
             self.members.own_addresses = addresses
         latest_us = max(0, self.clock_us + self.timing.max_clock_skew_us)
         envelope = Envelope(

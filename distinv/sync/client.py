@@ -274,6 +274,7 @@ class InventoryClient(Threaded[client.InventoryClient]):
     drop_key = in_loop(client.InventoryClient.drop_key)
     transfer_leadership = in_loop(client.InventoryClient.transfer_leadership)
     switch = in_loop(client.InventoryClient.switch)
+    limits = in_loop(client.InventoryClient.limits)
 
     @property
     def servers(self) -> tuple[KnownServer, ...]:

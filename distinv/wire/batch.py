@@ -82,6 +82,12 @@ class PluginSwitch(msgspec.Struct, frozen=True, array_like=True, tag=7):
     multicast: str = ""
 
 
+class LimitChange(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """Set some shared limits. From then on, only another `LimitChange` can change them."""
+
+    limits: tuple[Limit, ...]
+
+
 class Chosen(msgspec.Struct, frozen=True, array_like=True):
     """The cluster's choice for one kind of plugin."""
 
@@ -116,6 +122,7 @@ LogCommand: TypeAlias = (
     | Revocation
     | KeyDrop
     | PluginSwitch
+    | LimitChange
 )
 
 OFFSET_BITS = 12

@@ -83,6 +83,8 @@ class Beacon(_Message, frozen=True, tag=2):
 
     Otherwise 0.
     """
+    pending_limits: Annotated[tuple[Limit, ...], _MANY] | None = None
+    """The sender's `LimitOptions.pending`. Since protocol 4."""
 
 
 class IdentityProbe(_Message, frozen=True, tag=3):
@@ -750,9 +752,9 @@ class AdminRequest(_Message, frozen=True, tag=65):
     """The operation to perform.
 
     The values are "promote", "remove", "leave" (remove and stop), "transfer", "revoke", "allow",
-    "revoked", "drop_key", "switch", "whoami", "check" and "backup". A "check" request can go to any
-    server; see `distinv.server.commit_checks`. So can "backup", whose answer is a log index
-    (big-endian) that covers every acknowledged command.
+    "revoked", "drop_key", "switch", "limits", "whoami", "check" and "backup". A "check" request can
+    go to any server; see `distinv.server.commit_checks`. So can "backup", whose answer is a log
+    index (big-endian) that covers every acknowledged command.
     """
     server: Number
     """The target server. In a leadership transfer, 0 selects the best follower."""
@@ -764,7 +766,8 @@ class AdminRequest(_Message, frozen=True, tag=65):
     name: Text = ""
     """The name whose credentials to revoke or reinstate, or a key fingerprint in hex.
 
-    For a switch, it is "ELECTION/MULTICAST", where either name may be empty.
+    For a switch, it is "ELECTION/MULTICAST", where either name may be empty. For "limits", it is a
+    JSON object of the shared limits to change, and the answer is an object of all of them.
     """
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -10,11 +10,12 @@ from attrs import evolve, fields
 
 from distinv._util.field_types import Number, Text
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits, SharedLimits
+from distinv.errors import ConfigError
 from distinv.wire.versions import Since
 
 
 class Limit(NamedTuple):
-    """A shared limit whose value differs from the default."""
+    """The value of a shared limit. A list of a cluster's limits omits those with default values."""
 
     number: Number
     """Zero-based position of the field in `SharedLimits`."""
@@ -31,6 +32,7 @@ class LimitUse(NamedTuple):
 
 
 _FIELDS = fields(SharedLimits)
+_NUMBERS = {field.name: number for number, field in enumerate(_FIELDS)}
 
 
 @cache
@@ -52,17 +54,29 @@ def encode_limits(limits: SharedLimits, protocol: int = 2) -> tuple[Limit, ...]:
     )
 
 
-def limits_to_log(limits: Limits, protocol: int, logged: Sequence[Limit]) -> tuple[Limit, ...]:
-    """Return the limits that a server proposes, given those that the log has now.
+def given_limits(limits: Limits) -> tuple[Limit, ...]:
+    """Return the shared limits that the user has set, including those set to their defaults."""
+    return tuple(
+        Limit(number, getattr(limits, field.name))
+        for number, field in enumerate(_FIELDS)
+        if field.name in limits._given or getattr(limits, field.name) != field.default
+    )
 
-    Beacons cannot tell an explicit limit of a million keys from the default, so servers with either
-    setting work together. The explicit limit wins, or they would keep overruling each other.
-    """
-    if limits.keys_max == NO_KEY_LIMIT:
-        present = with_shared_limits(limits, logged).keys_max
-        if present == KEYS_MAX_BEFORE_PROTOCOL_3:
-            limits = evolve(limits, keys_max=present)
-    return encode_limits(limits, protocol)
+
+def named_limits(values: Mapping[str, Any]) -> tuple[Limit, ...]:
+    """Validate and number the changes for a `LimitChange`, or raise ConfigError."""
+    for name, value in values.items():
+        if name not in _NUMBERS:
+            raise ConfigError(f"{name!r:.40} is not a shared limit; `distinv limits` lists them")
+        if type(value) not in (int, float) or not value >= 1:
+            raise ConfigError(f"{name} must be at least 1, or inf for no limit, not {value!r:.40}")
+    return given_limits(Limits(**values))
+
+
+def changed(limits: Sequence[Limit], changes: Sequence[Limit]) -> tuple[Limit, ...]:
+    """Return a cluster's limits after `changes`."""
+    values = sorted((dict(limits) | dict(changes)).items())
+    return tuple(Limit(n, value) for n, value in values if value != _FIELDS[n].default)
 
 
 def are_known(limits: Sequence[Limit]) -> bool:

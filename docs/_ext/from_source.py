@@ -69,7 +69,7 @@ def settings(class_name: str) -> list[Setting]:
         if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name):
             name = node.target.id
             found.append(Setting(name, _shown(name, defaults[name]), _docstring(body[at + 1 :])))
-    return found
+    return [each for each in found if not each.name.startswith("_")]
 
 
 def _docstring(following: Sequence[ast.stmt]) -> str:

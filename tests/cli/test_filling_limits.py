@@ -14,7 +14,7 @@ from command_line import CommandLine
 from distinv import Rejected
 from distinv.cli import status
 from distinv.cli.diagnosis import Finding, diagnose
-from distinv.cli.limit_option import with_limits
+from distinv.cli.limits import with_limits
 from distinv.cli.main import make_parser
 from distinv.client.status import cluster_status
 from distinv.config import Config, Limits, lan
@@ -64,7 +64,7 @@ def limited(**limits: Any) -> Config:
 def test_doctor_warns_and_then_fails(name: str, used: int, maximum: int, good: list[bool]) -> None:
     found = about_limits(reply(LimitUse(name, used, maximum)))
     assert [each.good for each in found] == good
-    assert all(f"--limit {name}=N" in each.text for each in found)
+    assert all(f"distinv limits {name}=N" in each.text for each in found)
 
 
 def test_doctor_advises_an_upgrade_for_the_key_limit_of_older_protocols() -> None:
@@ -158,7 +158,7 @@ async def test_serve_applies_the_option() -> None:
 
 
 def test_option_sets_every_limit_and_the_last_value_counts() -> None:
-    names = [field.name for field in fields(Limits)]
+    names = [field.name for field in fields(Limits) if field.repr]
     words = [f"--limit={name}={value}" for value in (3, 7) for name in names]
     options = make_parser().parse_args([*SERVE, *words])
     assert with_limits(lan(), options).limits == Limits(**dict.fromkeys(names, 7))

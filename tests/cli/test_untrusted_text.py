@@ -92,6 +92,7 @@ OF_SERVERS = {
     "promote",
     "hand-over",
     "switch",
+    "limits",
     "plugins",
     "completion",
     "web",

@@ -49,6 +49,7 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
     "remove_server": lambda client: client.remove_server("north"),
     "decommission_server": lambda client: client.decommission_server("north"),
     "transfer_leadership": lambda client: client.transfer_leadership(),
+    "limits": lambda client: client.limits(),
     "switch": lambda client: client.switch(election="ring"),
     "check_commits": lambda client: client.check_commits(),
     "whoami": lambda client: client.whoami(),

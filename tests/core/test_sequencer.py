@@ -113,5 +113,6 @@ def test_leader_has_no_log_service_and_may_change_cluster_settings() -> None:
     assert leader.log_status() is None
     assert Sequencer.holdouts(leader) == (), "the default, which a shared log uses"
     assert leader.may_change_settings
-    assert leader.limits_agree
+    assert leader.limits_agree(leader.other_voters()[:1])
+    assert not leader.limits_agree([99]), "only voters count"
     assert Sequencer.protocol_confirmed.fget(leader), "the default"  # type: ignore[attr-defined]

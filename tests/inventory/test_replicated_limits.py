@@ -14,8 +14,8 @@ from distinv.config import Limits, SharedLimits
 from distinv.errors import ConfigError, TooManyKeys, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
-from distinv.wire.batch import ClusterSettings, SessionCommand
-from distinv.wire.shared_limits import Limit, encode_limits
+from distinv.wire.batch import ClusterSettings, LimitChange, SessionCommand
+from distinv.wire.shared_limits import Limit, encode_limits, named_limits
 
 FEW = Limits(keys_max=1, session_window=2, sessions_max=2)
 MANY = Limits(levels_cached=7)
@@ -77,6 +77,37 @@ def test_local_limits_apply_without_cluster_settings() -> None:
 def test_limits_from_a_later_release_stop_the_server() -> None:
     with pytest.raises(UpgradeNeeded):
         Log().append(ClusterSettings(2, (Limit(99, 1),)))
+
+
+def test_limit_change_from_a_later_release_stops_the_server() -> None:
+    with pytest.raises(UpgradeNeeded):
+        Log().append(ClusterSettings(4), LimitChange((Limit(99, 1),)))
+
+
+def test_settings_proposed_before_a_limit_change_do_not_undo_it() -> None:
+    log = Log()
+    log.append(ClusterSettings(4), LimitChange(named_limits({"keys_kept_us": math.inf})))
+    log.append(ClusterSettings(4, encode_limits(Limits(counts_max=7))))
+    assert log.machine.limits == Limits(keys_kept_us=math.inf, counts_max=7)
+    assert log.machine.has_client_data, "a cluster with a change must not be dissolved"
+
+
+@pytest.mark.parametrize(
+    ("limits", "is_kept"),
+    [
+        (None, True),
+        (Limits(), True),
+        (evolve(MANY, counts_max=7), True),
+        (Limits(keys_kept_us=Limits().keys_kept_us), False),
+    ],
+)
+def test_store_keeps_the_limits_that_are_omitted(tmp_path, limits, is_kept) -> None:
+    path, day = tmp_path / "store.db", 86_400_000_000
+    with InventoryStore(path, limits=Limits(keys_kept_us=90 * day), clock=lambda: day) as store:
+        store.put_item("A", idempotency_key="a")
+    with InventoryStore(path, limits=limits, clock=lambda: 11 * day) as store:
+        store.put_item("B")
+        assert store.put_item("A", idempotency_key="a").replayed is is_kept
 
 
 def test_standalone_store_uses_the_limits_it_is_opened_with(tmp_path: object) -> None:

@@ -66,6 +66,8 @@ class Ledger:
     cluster_settings: ClusterSettings = Factory(lambda: ClusterSettings(1))
     sessions: dict[int, Session] = Factory(dict)
 
+    limits = Limits()
+
     def has_lost(self, seq: int) -> bool:
         return False
 

@@ -12,6 +12,7 @@ from virtual_cluster import log_of, new_network, start
 
 from distinv.api import calls, query_builders
 from distinv.config import Limits
+from distinv.core.limit_options import LimitOptions
 from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
@@ -35,6 +36,7 @@ from distinv.wire.versions import NEWEST_PROTOCOL
 
 OPEN = OpenCommand(5, "till")
 BALLOT = Ballot(1, 7)
+NO_OPTIONS = LimitOptions(Limits())
 FIRST = ClusterSettings(1)
 
 
@@ -47,7 +49,7 @@ class Leader:
     protocol: int = 2
     leader_ballot: Ballot = BALLOT
     may_change_settings: bool = True
-    limits_agree: bool = True
+    limit_options: LimitOptions = NO_OPTIONS
     protocol_confirmed: bool = True
 
     def emit(self, effect: object) -> None:
@@ -65,7 +67,7 @@ def ordered(proposer: SettingsProposer, machine: Machine) -> list[LogCommand]:
 
 def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
     leader, machine = Leader(), Machine()
-    proposer = SettingsProposer(leader, Limits())  # type: ignore[arg-type]
+    proposer = SettingsProposer(leader, Mock())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN], "one server does not support protocol 2"
     leader.cluster_protocol = 2
     assert ordered(proposer, machine) == [ClusterSettings(2), OPEN]
@@ -82,14 +84,15 @@ def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
 
 def test_settings_are_not_final_while_a_newer_protocol_is_possible() -> None:
     leader, machine = Leader(protocol=3, cluster_protocol=2), Machine(ClusterSettings(2))
-    proposer = SettingsProposer(leader, Limits())  # type: ignore[arg-type]
+    proposer = SettingsProposer(leader, Mock())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
 
 
 def test_relay_drops_a_key_only_after_the_cluster_settings_allow_it() -> None:
     relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
-    proposer, machine = SettingsProposer(relay, Limits()), Mock(cluster_settings=ClusterSettings(2))
+    proposer, machine = SettingsProposer(relay, Mock()), Mock(cluster_settings=ClusterSettings(2))
+    relay.limit_options = NO_OPTIONS
     drop = KeyDrop(b"gone")
     relay.may_change_settings = False
     assert proposer.prepend_settings([drop, OPEN], machine) == [OPEN]
@@ -98,15 +101,22 @@ def test_relay_drops_a_key_only_after_the_cluster_settings_allow_it() -> None:
 
 
 def test_leader_does_not_drop_a_key_while_a_server_is_too_old() -> None:
-    proposer = SettingsProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
+    proposer = SettingsProposer(Leader(protocol=3), Mock())  # type: ignore[arg-type]
     assert proposer.prepend_settings(
         [KeyDrop(b"gone"), OPEN], Mock(cluster_settings=ClusterSettings(2))
     ) == [OPEN]
 
 
+def test_first_limits_are_recorded_although_a_voter_is_silent() -> None:
+    options = LimitOptions(Limits(lines_per_command=5))
+    leader = Leader(cluster_protocol=2, protocol_confirmed=False, limit_options=options)
+    proposer = SettingsProposer(leader, Mock())
+    assert ordered(proposer, Machine()) == [ClusterSettings(2, ((0, 5),)), OPEN]
+
+
 def test_non_serving_leader_proposes_no_settings() -> None:
     leader = Leader(serving=False, cluster_protocol=2)
-    assert ordered(SettingsProposer(leader, Limits()), Machine()) == [OPEN]  # type: ignore[arg-type]
+    assert ordered(SettingsProposer(leader, Mock()), Machine()) == [OPEN]  # type: ignore[arg-type]
 
 
 def batches(server: Server) -> list[Sequence[LogCommand]]:

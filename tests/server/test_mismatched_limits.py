@@ -1,4 +1,4 @@
-"""Servers whose shared limits differ ignore each other and log an error."""
+"""Until the log records limits, servers whose shared limits differ ignore each other."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from attrs import evolve
 from virtual_cluster import log_of, new_network, start
 
 from distinv.config import Limits
+from distinv.core.limit_options import LimitOptions
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
 
@@ -107,6 +108,6 @@ def test_limits_of_older_servers_are_not_compared(network: VirtualNetwork) -> No
     servers = [configured(server, **OTHER) for server in cluster(network)]
     for earlier in servers[1:]:
         earlier.engine.endpoint.speaks = (1, 1)
-        earlier.engine._announcer._limits = ()
+        earlier.engine.node.limit_options = LimitOptions(Limits())
     assert network.run(10_000_000, lambda: leaders(network) and all(map(follows, servers)))
     assert not servers[0].logged("its limits differ")

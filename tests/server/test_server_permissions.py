@@ -332,7 +332,7 @@ def test_revocation_works_while_a_server_is_down() -> None:
 
 def test_admin_requests_require_the_operate_right() -> None:
     shop = LeaderHarness()
-    for what in ("transfer", "remove", "revoke", "revoked"):
+    for what in ("transfer", "remove", "revoke", "revoked", "limits"):
         denied = shop.admin_request(TILL, what, "boss")
         assert denied.reason == "permission_denied"
         assert "needs the 'operate' right" in denied.detail

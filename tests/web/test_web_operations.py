@@ -20,7 +20,7 @@ def test_every_client_method_has_a_route():
     missing = {name for name in methods if name[0] != "_"} - {each.name for each in app.OPERATIONS}
     under_other_names = {"hold", "iter_levels", "resolve", "status", "counters", "check_commits"}
     under_other_names.add("decommission_server")  # Its released operation id is `dismiss_server`.
-    without_route = {"add_key", "use_key", "drop_key", "open", "aclose", "undo_import"}
+    without_route = {"add_key", "use_key", "drop_key", "limits", "open", "aclose", "undo_import"}
     assert missing == under_other_names | without_route
 
 

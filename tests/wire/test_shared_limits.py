@@ -2,12 +2,24 @@
 
 from __future__ import annotations
 
+import copy
 import math
+import pickle
 
-from attrs import asdict, fields
+import pytest
+from attrs import asdict, evolve, fields
 
 from distinv.config import NO_KEY_LIMIT, Limits, SharedLimits
-from distinv.wire.shared_limits import Limit, differences, encode_limits, limits_to_log
+from distinv.errors import ConfigError
+from distinv.wire.shared_limits import (
+    Limit,
+    changed,
+    differences,
+    encode_limits,
+    given_limits,
+    named_limits,
+    with_shared_limits,
+)
 
 
 def test_differing_limits_are_described_with_both_values() -> None:
@@ -53,7 +65,7 @@ def test_shared_limit_defaults_never_change() -> None:
         "reservation_ttl_us": 31_622_400_000_000,
         "counts_max": 1_000,
     }
-    assert [field.name for field in fields(Limits)][: len(fields(SharedLimits))] == [
+    assert [field.name for field in fields(Limits) if field.repr][: len(fields(SharedLimits))] == [
         field.name for field in fields(SharedLimits)
     ]
 
@@ -69,7 +81,33 @@ def test_explicit_limit_of_a_million_keys_is_logged_under_protocol_3() -> None:
     assert encode_limits(Limits(), 3) == ()
 
 
-def test_server_without_a_key_limit_does_not_overrule_a_million_keys() -> None:
-    million = limits_to_log(Limits(keys_max=1_000_000), 3, ())
-    assert limits_to_log(Limits(), 3, million) == million != ()
-    assert limits_to_log(Limits(), 3, encode_limits(Limits(keys_max=5))) == ()
+@pytest.mark.parametrize(
+    "copied",
+    [
+        copy.deepcopy,
+        lambda limits: pickle.loads(pickle.dumps(limits)),
+        lambda limits: Limits(**asdict(limits)),
+    ],
+)
+def test_given_limits_tell_an_omitted_limit_from_its_default(copied) -> None:
+    for number, field in enumerate(fields(SharedLimits)):
+        default = {field.name: field.default}
+        for limits in Limits(**default), evolve(Limits(), **default):
+            assert limits == Limits()
+            assert given_limits(evolve(copied(limits), page_rows=5)) == ((number, field.default),)
+    assert given_limits(evolve(copied(Limits(page_rows=5)), levels_cached=5)) == ()
+
+
+def test_changed_limits_keep_the_others_and_omit_defaults() -> None:
+    stored = encode_limits(Limits(keys_max=5, counts_max=7))
+    after = changed(stored, named_limits({"counts_max": 1_000, "sku_chars": math.inf}))
+    assert after == encode_limits(Limits(keys_max=5, sku_chars=math.inf))
+    assert with_shared_limits(Limits(counts_max=7), after).counts_max == 1_000
+
+
+@pytest.mark.parametrize(
+    "values", [{"page_rows": 5}, *({"keys_max": each} for each in (0, "5", True, None, math.nan))]
+)
+def test_named_limits_reject_other_names_and_invalid_values(values) -> None:
+    with pytest.raises(ConfigError, match=next(iter(values))):
+        named_limits(values)

@@ -51,6 +51,7 @@ from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,
     KeyDrop,
+    LimitChange,
     OpenCommand,
     PluginSwitch,
     Revocation,
@@ -60,7 +61,7 @@ from distinv.wire.batch import (
     session_id,
     unique_session_id,
 )
-from distinv.wire.shared_limits import are_known, encode_limits, with_shared_limits
+from distinv.wire.shared_limits import are_known, changed, encode_limits, with_shared_limits
 from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_OF_PROTOCOL, Since
 
 
@@ -145,6 +146,7 @@ class EntryApplier:
         """Revoked credential names."""
         self.dropped_keys = state.dropped_keys
         self.plugins = state.plugins
+        self.chosen_limits = state.chosen_limits
         self._keys_recorded_from = state.keys_recorded_from
         self._marked_protocol = state.protocol
         """The protocol version that corresponds to the file's current schema version."""
@@ -294,6 +296,10 @@ class EntryApplier:
                     self.dropped_keys = dropped[-_DROPPED_KEYS_MAX:]
             elif isinstance(command, PluginSwitch):
                 self.plugins = self.plugins.after(command)
+            elif isinstance(command, LimitChange):
+                chosen = {each.number: each for each in (*self.chosen_limits, *command.limits)}
+                self.chosen_limits = tuple(chosen.values())
+                self._apply_settings(self.cluster_settings, entry.index)
             else:
                 applied.append(self._open_or_close(command, entry, stamp))
 
@@ -304,8 +310,11 @@ class EntryApplier:
 
     def _apply_settings(self, settings: ClusterSettings, index: int) -> None:
         """Switch to a new protocol version and new limits. The version never decreases."""
-        if settings.protocol > NEWEST_PROTOCOL or not are_known(settings.limits):
+        chosen = self.chosen_limits
+        if settings.protocol > NEWEST_PROTOCOL or not are_known((*settings.limits, *chosen)):
             raise _upgrade_needed(index)
+        if chosen:  # The settings may have been proposed before a `LimitChange` was applied.
+            settings = ClusterSettings(settings.protocol, changed(settings.limits, chosen))
         if settings.protocol < self.cluster_settings.protocol or settings == self.cluster_settings:
             return
         earlier, self.cluster_settings = self.cluster_settings.protocol, settings
@@ -554,6 +563,7 @@ class EntryApplier:
             keys.expired_us,
             self.horizon,
             plugins=self.plugins,
+            chosen_limits=self.chosen_limits,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

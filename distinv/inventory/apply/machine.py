@@ -129,8 +129,9 @@ class StateMachine(EntryApplier):
 
     @property
     def has_client_data(self) -> bool:
-        """Whether the state contains any command, session, revocation, dropped key or switch."""
-        administered = bool(self.revoked or self.dropped_keys) or self.plugins != NO_PLUGINS
+        """Whether the state contains any command, session, or change by an operator."""
+        settings = self.revoked or self.dropped_keys or self.chosen_limits
+        administered = bool(settings) or self.plugins != NO_PLUGINS
         return self.seq > 0 or len(self._sessions) > 0 or administered
 
     # --- reading ------------------------------------------------------------------------------
@@ -247,6 +248,8 @@ class StateMachine(EntryApplier):
             position += _encode((self.skips, self.dropped_keys))
         if self.plugins != NO_PLUGINS:
             position += _encode(self.plugins)
+        if self.chosen_limits:
+            position += _encode(self.chosen_limits)
         if self.horizon.seq:
             position += _encode(msgspec.structs.replace(self.horizon, checksum=0))
         total = self._tables.digest_sum.to_bytes(16, "big")

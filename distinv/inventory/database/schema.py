@@ -167,6 +167,8 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     archived_before: int | None = None
     """In an archive file, the seq after its last archived command. Use as a store clears this."""
     plugins: ChosenPlugins = NO_PLUGINS
+    chosen_limits: tuple[Limit, ...] = ()
+    """The limits that `batch.LimitChange` commands have set."""
 
     @property
     def position(self) -> Position:

@@ -38,6 +38,7 @@ from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,
+    LimitChange,
     LogCommand,
     OpenCommand,
     SessionCommand,
@@ -178,6 +179,8 @@ def _is_batch_of_later_release(data: bytes, machine: StateMachine) -> bool:
         return False
     agreements = [each for each in batch if isinstance(each, ClusterSettings)]
     if any(each.protocol > NEWEST_PROTOCOL or not are_known(each.limits) for each in agreements):
+        return True
+    if any(isinstance(each, LimitChange) and not are_known(each.limits) for each in batch):
         return True
     commands = [each.command for each in batch if isinstance(each, SessionCommand)]
     return any(

@@ -1,9 +1,12 @@
-"""The option `--limit NAME=VALUE`, which sets a field of `config.Limits`."""
+"""`distinv limits` and the option `--limit NAME=VALUE`, which set fields of `config.Limits`."""
 
 from __future__ import annotations
 
 import argparse
 from typing import TYPE_CHECKING
+
+from distinv.cli.options import Commands, add_client, with_client
+from distinv.cli.output import show_lines
 
 if TYPE_CHECKING:
     from distinv.config import Config
@@ -16,6 +19,32 @@ _LARGEST = {"batch_commands": 4_095, "replay_window": 65_536, "journal_segment_b
 """
 
 
+def add_to(commands: Commands) -> None:
+    parser = commands.add_parser(
+        "limits",
+        help="show or change the shared limits of a running cluster",
+        description="Show the shared limits, or change some on every server without a restart. A "
+        "change overrides the servers' own options from then on. See docs/configuration.md.",
+    )
+    parser.add_argument(
+        "changes", metavar="NAME=VALUE", type=_limit, nargs="*", help="a whole number, or inf"
+    )
+    parser.add_argument(
+        "--yes", action="store_true", help="allow a lower keys_kept_us, which forgets older keys"
+    )
+    add_client(parser)
+    parser.set_defaults(run=_run)
+
+
+def _run(options: argparse.Namespace) -> int:
+    from distinv.config import NO_KEY_LIMIT
+
+    changes = dict(options.changes)
+    limits = with_client(options, lambda client: client.limits(confirmed=options.yes, **changes))
+    shown = {name: "inf" if value >= NO_KEY_LIMIT else value for name, value in limits.items()}
+    return show_lines(options, limits, *[f"{name}={shown[name]}" for name in changes or limits])
+
+
 def add_limits(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--limit",
@@ -24,7 +53,7 @@ def add_limits(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         help="set a limit to a whole number or to inf, as in reservations_max=500000; can be "
-        "repeated. Shared limits must be the same on all servers (see docs/configuration.md)",
+        "repeated. An omitted shared limit keeps its stored value (see docs/configuration.md)",
     )
 
 
@@ -44,7 +73,7 @@ def _limit(text: str) -> tuple[str, int]:
     from distinv.config import Limits
 
     name, _, written = text.partition("=")
-    if name not in (names := fields_dict(Limits)):
+    if name not in (names := fields_dict(Limits).keys() - {"_given"}):
         near = get_close_matches(name.lower(), names, 1)
         hint = f"did you mean {near[0]}?" if near else "see docs/configuration.md for the names"
         raise argparse.ArgumentTypeError(f"there is no limit {name!r}; {hint}")
