@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 import time
@@ -16,6 +15,7 @@ import pytest
 from any_release_machine import observe
 from anyio.streams.buffered import BufferedByteReceiveStream
 from random_commands import OPENING, RandomCommands
+from released import RELEASES, extract
 from sweeps import sweep
 
 import distinv
@@ -25,12 +25,11 @@ from distinv.entry import Ballot, Entry, EntryKind, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
 from distinv.model import EPOCH
+from distinv.testing import processes
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand, encode_batch
 
 HERE = Path(__file__).parent
-REPOSITORY = os.environ.get("DISTINV_REPOSITORY", HERE.parents[1])
-"""The git repository. CI tests a copy without history, and sets this to the original."""
 NEW_OPERATIONS = [
     OPENING,
     calls.ship({"A": 8}, locations=["main", "back"], keep=1),
@@ -61,18 +60,12 @@ def anyio_backend() -> str:
     return "asyncio"
 
 
-@pytest.fixture(params=["today", "2a9a5a6", "9110217"])
+@pytest.fixture(params=["today", *RELEASES.values()])
 def release(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     """The directory that contains the package of a release."""
     if request.param == "today":
         return Path(distinv.__file__).parents[1]
-    command = ["git", "-C", REPOSITORY, "archive", request.param, "distinv"]
-    try:
-        archive = subprocess.run(command, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"commit {request.param} is not in the git history")
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive, check=True)
-    return tmp_path
+    return extract(request.param, tmp_path)
 
 
 @pytest.mark.anyio
@@ -90,7 +83,7 @@ async def test_old_client_computes_correct_stock_with_a_newer_server(release: Pa
 
 
 @pytest.mark.anyio
-@pytest.mark.parametrize("release", ["2a9a5a6"], indirect=True)
+@pytest.mark.parametrize("release", [*RELEASES.values()][1:], indirect=True)
 async def test_old_live_stock_stays_correct_while_new_operations_run(
     release: Path, quick_program: tuple[str, str]
 ) -> None:
@@ -120,8 +113,31 @@ async def test_old_live_stock_stays_correct_while_new_operations_run(
             assert await watcher.wait() == 0
 
 
+@pytest.mark.anyio
+@pytest.mark.parametrize("release", [RELEASES[3]], indirect=True)
+async def test_rolling_upgrade_without_the_option_keeps_a_limit(
+    release: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    today, option = processes._environment(), f"--limit=keys_kept_us={10**13}"
+    monkeypatch.setattr(processes, "_environment", lambda: today | {"PYTHONPATH": str(release)})
+    old = ServerProcesses(3, program=("-P", "-m", "distinv"), arguments=[option])
+    async with old as servers, servers.client() as client:
+        await client.put_item("MUG")
+        with pytest.raises(distinv.InvalidRequest, match="Upgrade all servers first"):
+            await client.limits()
+        for server in servers.servers:
+            await servers.wait_converged()
+            await server.stop()
+            server._env = today
+            server._command = tuple(each for each in server._command if each != option)
+            await server.start()
+            await client.receive({"MUG": 1})
+        assert (await client.limits(counts_max=7))["keys_kept_us"] == 10**13
+        await servers.wait_converged()
+
+
 def random_log(seed: int, protocol: int) -> list[Entry]:
-    """Return a log of the operations that protocols 1 and 2 have, with their rejections."""
+    """Return a log of the operations that a protocol has, with their rejections."""
     machine, commands, entries = StateMachine(), RandomCommands(seed, protocol), []
 
     def append(*batch: ClusterSettings | OpenCommand | SessionCommand) -> Applied:
@@ -132,7 +148,7 @@ def random_log(seed: int, protocol: int) -> list[Entry]:
         )
         return machine.apply(entries[-1])[0]
 
-    session = append(*[ClusterSettings(2, ())] * (protocol - 1), OpenCommand(1, "till")).session
+    session = append(*[ClusterSettings(protocol)] * (protocol > 1), OpenCommand(1, "till")).session
     for number in range(1, 300):
         call = commands.draw(machine.seq, machine.time_us) if number > 1 else OPENING
         applied = append(SessionCommand(session, number, max(0, number - 5), call.encode()))
@@ -142,10 +158,12 @@ def random_log(seed: int, protocol: int) -> list[Entry]:
     return entries
 
 
-@pytest.mark.parametrize("release", ["2a9a5a6"], indirect=True)
+@pytest.mark.parametrize(("newest", "release"), [*RELEASES.items()][1:], indirect=["release"])
 @pytest.mark.parametrize("seed", sweep(range(50), default=1))
-def test_old_server_stores_the_same_bytes_before_protocol_3(release: Path, seed: int) -> None:
-    logs = [random_log(seed, protocol) for protocol in (1, 2)]
+def test_old_server_stores_the_same_bytes_under_its_protocols(
+    release: Path, newest: int, seed: int
+) -> None:
+    logs = [random_log(seed, protocol) for protocol in range(1, newest + 1)]
     old = subprocess.run(
         [sys.executable, HERE / "any_release_machine.py"],
         input=msgspec.msgpack.encode(logs),

@@ -1,0 +1,25 @@
+"""The released versions, and their sources from the git history."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+RELEASES = {1: "9110217", 2: "2a9a5a6", 3: "8a8a1aa4"}
+"""The commit that released each protocol."""
+REPOSITORY = os.environ.get("DISTINV_REPOSITORY", Path(__file__).parents[2])
+"""The git repository. CI tests a copy without history, and sets this to the original."""
+
+
+def extract(commit: str, directory: Path) -> Path:
+    """Put the package of a release into `directory`, or skip the test."""
+    command = ["git", "-C", REPOSITORY, "archive", commit, "distinv"]
+    try:
+        archive = subprocess.run(command, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(f"commit {commit} is not in the git history")
+    subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
+    return directory

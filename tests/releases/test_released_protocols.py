@@ -1,0 +1,156 @@
+"""A released protocol never changes. `protocols/N.json` has the formats of its release."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import get_args
+
+import pytest
+from any_release_formats import formats
+from released import RELEASES, extract
+
+from distinv.entry import KIND_SINCE
+from distinv.inventory.protocol.commands import OPERATION_SINCE
+from distinv.server.cluster_settings import _COMMAND_SINCE
+from distinv.wire.batch import ClusterSettings, LogCommand
+from distinv.wire.versions import SCHEMA_OF_PROTOCOL, Since
+
+HERE = Path(__file__).parent
+LAST = max(RELEASES)
+
+UNRELEASED = {
+    "messages.Beacon.pending_limits",
+}
+"""The messages, queries, results and trailing fields that were added since the last release."""
+
+FEATURES = {
+    1: "",
+    2: "CLAIMS CLUSTER_SETTINGS CODED_REJECTIONS LIMITS_REPORTED REVOCATIONS SIGNALS_AT_ONCE",
+    3: "BUNDLES EXTENDED_WINDOW GOODBYE INDEXES KEY_DROPS MARKS NOOP_REQUESTS ORDERS PIPELINING "
+    "SWITCHES UNIQUE_SESSIONS UNITS",
+}
+SCHEMAS = {1: 3, 2: 4, 3: 5}
+LOGGED = ("commands", "operations", "log commands")
+USE_NEXT = f"protocols up to {LAST} are released and fixed; declare new things with {LAST + 1}"
+
+
+def pinned(protocol: int) -> dict:
+    return json.loads((HERE / f"protocols/{protocol}.json").read_text("utf-8"))
+
+
+def differences(old: dict, new: dict, roots=None) -> dict[str, str]:
+    """Return "new type", "new field" or the breaking change, for each place that differs.
+
+    Structs are matched by tag and fields by position, so a new name alone is no difference.
+    """
+
+    def compare(was, now, where: str) -> Iterator[tuple[str, str]]:
+        if str(was).startswith("@") and str(now).startswith("@"):
+            yield from compare_fields(old[was], new[now], now[1:])
+        elif isinstance(was, dict) and isinstance(now, dict):
+            for key in was:
+                yield from compare(was[key], now.get(key), f"{where}, {key}")
+            for key in now.keys() - was.keys():
+                is_struct = key.startswith("tag")
+                yield (now[key][1:], "new type") if is_struct else (f"{where}, {key}", "new field")
+        elif isinstance(was, list) and isinstance(now, list) and len(was) == len(now):
+            for pair in zip(was, now, strict=True):
+                yield from compare(*pair, where)
+        elif was != now:
+            yield where, f"was {was!r}, is {now!r}"
+
+    def compare_fields(was: list, now: list, struct: str) -> Iterator[tuple[str, str]]:
+        names = [name for name, _, _ in now]
+        for at, (name, kind, default) in enumerate(was):
+            if at >= len(now) or (name in names and names[at] != name):
+                yield f"{struct}.{name}", "moved or removed"
+                continue
+            yield from compare(kind, now[at][1], f"{struct}.{name}")
+            # A process's own protocol version is a default that follows the release.
+            if default not in ("required", now[at][2]) and not name.endswith("protocol"):
+                yield f"{struct}.{name}", f"the default was {default!r}"
+        for name, _, default in now[len(was) :]:
+            yield f"{struct}.{name}", "needs a default" if default == "required" else "new field"
+
+    roots = roots or [name for name in old if name[0] != "@" and name != "entry kinds"]
+    return dict(each for root in roots for each in compare(old[root], new[root], root))
+
+
+@pytest.fixture(scope="module")
+def today() -> dict:
+    return formats()
+
+
+@pytest.mark.parametrize("protocol", RELEASES)
+def test_pinned_formats_are_those_of_the_released_source(protocol: int, tmp_path: Path) -> None:
+    printed = subprocess.check_output(
+        [sys.executable, HERE / "any_release_formats.py"],
+        env={"PYTHONPATH": str(extract(RELEASES[protocol], tmp_path))},
+    )
+    assert json.loads(printed) == pinned(protocol), "never edit the file of a released protocol"
+
+
+@pytest.mark.parametrize("protocol", RELEASES)
+def test_released_structs_keep_their_tags_fields_and_defaults(protocol: int, today: dict) -> None:
+    found = differences(pinned(protocol), today)
+    # Release 0.2 gave ranges to the fields of protocol 1.
+    allowed = {"new type", "new field", *differences(pinned(protocol), pinned(LAST)).values()}
+    broken = {where: how for where, how in found.items() if how not in allowed}
+    assert not broken, f"protocol {protocol} is released; add a struct instead of changing one"
+
+
+def test_released_commands_gain_no_field(today: dict) -> None:
+    found = differences(pinned(LAST), today, LOGGED)
+    assert not [where for where, how in found.items() if how == "new field"], (
+        "a released server would apply the command differently; declare another command instead"
+    )
+
+
+def test_additions_since_the_last_release_are_listed(today: dict) -> None:
+    old = pinned(LAST)
+    assert differences(old, today).keys() - differences(old, today, LOGGED).keys() == UNRELEASED, (
+        f"released peers do not know these. Send a new message only to peers of protocol "
+        f"{LAST + 1}, make sure that a new field can be ignored, and then list it in UNRELEASED"
+    )
+
+
+@pytest.mark.parametrize("protocol", RELEASES)
+def test_nothing_is_declared_under_a_released_protocol_that_lacks_it(protocol: int) -> None:
+    old = pinned(protocol)
+    log_commands = dict.fromkeys(get_args(LogCommand), 1) | _COMMAND_SINCE
+    log_commands[ClusterSettings] = Since.CLUSTER_SETTINGS
+    for root, table in ("operations", OPERATION_SINCE), ("log commands", log_commands):
+        for struct, since in table.items():
+            is_released = f"tag {struct.__struct_config__.tag}" in old[root]
+            assert (since <= protocol) == is_released, f"{struct.__name__} has {since=}: {USE_NEXT}"
+    kinds = [kind for kind, since in KIND_SINCE.items() if since <= protocol]
+    assert kinds == old["entry kinds"], USE_NEXT
+    features = {name for name, since in vars(Since).items() if name.isupper() and since == protocol}
+    assert features == set(FEATURES[protocol].split()), USE_NEXT
+    assert SCHEMA_OF_PROTOCOL[protocol] == SCHEMAS[protocol]
+
+
+def test_contributor_guide_declares_an_unreleased_protocol() -> None:
+    guide = (HERE.parents[1] / "docs/contributing.md").read_text("utf-8")
+    assert f"@operation(since={LAST + 1}," in guide
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (list.reverse, "moved or removed"),
+        (list.pop, "moved or removed"),
+        (lambda fields: fields.append(["extra", "int", "required"]), "needs a default"),
+        (lambda fields: fields.append(["extra", "int", 0]), "new field"),
+        (lambda fields: fields[0].__setitem__(1, "bytes"), "was 'str', is 'bytes'"),
+        (lambda fields: fields[0].__setitem__(2, "sold"), "the default was ''"),
+    ],
+)
+def test_differences_finds_a_change_in_a_nested_struct(change, expected: str) -> None:
+    new = pinned(LAST)
+    change(new["@commands.Metadata"])
+    assert expected in differences(pinned(LAST), new, LOGGED).values()
