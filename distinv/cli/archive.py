@@ -5,6 +5,9 @@ from __future__ import annotations
 import argparse
 from functools import partial
 
+from distinv._util.times import (
+    format_time,
+)
 from distinv.cli.options import (
     Commands,
     add_client,
@@ -65,6 +68,5 @@ def _archive(options: argparse.Namespace) -> int:
     return show_lines(
         options,
         {"seq": found.seq, "time": at, "path": str(found.path)},
-        f"archived the history up to seq {found.seq} ({at.astimezone():%Y-%m-%d %H:%M:%S}): "
-        f"{found.path}",
+        f"archived the history up to seq {found.seq} ({format_time(at)}): {found.path}",
     )

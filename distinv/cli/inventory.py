@@ -8,6 +8,9 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from distinv._util.times import (
+    format_time,
+)
 from distinv.cli.options import Commands, add_client, add_partitions, row_count, with_client
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE
@@ -243,7 +246,7 @@ def show_receipt(options: argparse.Namespace, receipt: Receipt) -> int:
         return DONE
     again = " (replayed: the idempotency key was already used)" if receipt.replayed else ""
     position = f"seq {receipt.seq}" if receipt.seq else "applied in several partitions"
-    say(f"{position} at {receipt.at.astimezone():%Y-%m-%d %H:%M:%S}{again}")
+    say(f"{position} at {format_time(receipt.at)}{again}")
     if receipt.levels:
         show(options, {}, LEVEL_COLUMNS, receipt.levels)
     if receipt.reservations:

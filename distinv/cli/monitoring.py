@@ -16,7 +16,7 @@ from distinv.cli.output import JsonLogFormatter, LogFormatter
 if TYPE_CHECKING:
     from distinv.telemetry.tracing import Tracing
 
-_LOG_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"
+_LOG_FORMAT = "%(asctime)s %(levelname)-7s %(message)s"
 _LOG_LEVELS = ("debug", "info", "warning", "error")
 
 
@@ -39,7 +39,7 @@ def add_monitoring(parser: argparse.ArgumentParser) -> None:
 
 def set_up_log(options: argparse.Namespace) -> None:
     handler = logging.StreamHandler(sys.stderr)
-    lines = LogFormatter(_LOG_FORMAT, "%Y-%m-%d %H:%M:%S")
+    lines = LogFormatter(_LOG_FORMAT)
     handler.setFormatter(JsonLogFormatter() if options.log_format == "json" else lines)
     logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
     logging.getLogger("distinv").setLevel(options.log_level.upper())

@@ -14,6 +14,10 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Literal, TextIO
 
+from distinv._util.times import (
+    format_short_time,
+    format_time,
+)
 from distinv.api.json_values import plain
 from distinv.cli.problems import DONE
 
@@ -67,6 +71,9 @@ def show_lines(
 class LogFormatter(logging.Formatter):
     """Log formatter that sanitizes messages for display on a terminal."""
 
+    def formatTime(self, record: logging.LogRecord, datefmt: str | None = None) -> str:
+        return format_short_time(datetime.fromtimestamp(record.created, UTC), "milliseconds")
+
     def formatMessage(self, record: logging.LogRecord) -> str:
         return sanitize(super().formatMessage(record), sys.stderr)
 
@@ -117,7 +124,7 @@ def _cell(value: object) -> str:
     if isinstance(value, tuple):
         return ", ".join(map(_cell, value))
     if isinstance(value, datetime):
-        return value.astimezone().strftime("%Y-%m-%d %H:%M:%S")
+        return format_time(value)
     return sanitize(value)
 
 

@@ -8,6 +8,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from distinv._util.times import (
+    format_time,
+)
 from distinv.cli.options import (
     Commands,
     add_client,
@@ -208,7 +211,7 @@ def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
     }
     lines = [
         f"{done} cluster {found.cluster_name!r} up to seq {found.seq} "
-        f"({found_at.astimezone():%Y-%m-%d %H:%M:%S}), digest {found.digest}: {found.path}"
+        f"({format_time(found_at)}), digest {found.digest}: {found.path}"
     ]
     if found.warning:
         value["warning"] = found.warning
@@ -217,6 +220,6 @@ def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
         value["dropped"] = {"commands": dropped.commands, "seq": dropped.seq, "time": end}
         lines.append(
             f"dropped {dropped.commands} later command{'s' * (dropped.commands != 1)}; the backup "
-            f"ends at seq {dropped.seq} ({end.astimezone():%Y-%m-%d %H:%M:%S})"
+            f"ends at seq {dropped.seq} ({format_time(end)})"
         )
     return show_lines(options, value, *lines)

@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 import argparse
-from datetime import date, datetime, time
+from datetime import datetime, time
+
+from distinv._util.times import (
+    DAY_END,
+    DAY_START,
+    UnclearTime,
+    parse_time,
+)
 
 _EXAMPLE = "2026-01-31T08:00"
 
@@ -21,13 +28,12 @@ def add_moment(parser: argparse.ArgumentParser, option: str, text: str) -> None:
 
 def seq_or_time(text: str) -> int | datetime:
     """Parse a seq or an ISO 8601 time. A date alone means the start of that day."""
-    return _seq_or_time(text, time.min)
+    return _seq_or_time(text, DAY_START)
 
 
 def seq_or_closing_time(text: str) -> int | datetime:
     """Parse a seq or an ISO 8601 time. A date alone means the end of that day."""
-    # If the clocks go back at midnight, the day ends after the repeated hour.
-    return _seq_or_time(text, time.max.replace(fold=1))
+    return _seq_or_time(text, DAY_END)
 
 
 def exact_time(text: str) -> datetime:
@@ -35,31 +41,17 @@ def exact_time(text: str) -> datetime:
 
     A date alone would not say whether a movement came before or after a count on that day.
     """
+    return _time(text, None, "not a date with a time of day,")
+
+
+def _seq_or_time(text: str, date_means: time) -> int | datetime:
+    return int(text) if text.isdecimal() else _time(text, date_means, "neither a seq nor a time")
+
+
+def _time(text: str, date_means: time | None, problem: str) -> datetime:
     try:
-        if _date_of(text) is None:
-            return datetime.fromisoformat(text).astimezone()
+        return parse_time(text, date_means).astimezone()
+    except UnclearTime as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
     except (ValueError, OverflowError):
-        pass
-    raise argparse.ArgumentTypeError(
-        f"{text!r} is not a date with a time of day, such as {_EXAMPLE}"
-    )
-
-
-def _seq_or_time(text: str, time_of_day: time) -> int | datetime:
-    try:
-        if text.isdigit():
-            return int(text)
-        day = _date_of(text)
-        found = datetime.fromisoformat(text) if day is None else datetime.combine(day, time_of_day)
-        return found.astimezone()
-    except (ValueError, OverflowError):
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is neither a seq nor a time such as {_EXAMPLE}"
-        ) from None
-
-
-def _date_of(text: str) -> date | None:
-    try:
-        return date.fromisoformat(text)
-    except ValueError:
-        return None
+        raise argparse.ArgumentTypeError(f"{text!r} is {problem} such as {_EXAMPLE}") from None

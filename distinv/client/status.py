@@ -7,6 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from attrs import field, frozen
 
 from distinv._util.hosts import format_address
+from distinv._util.times import (
+    format_time,
+)
 from distinv.api.json_values import WIDE_ID
 from distinv.client.plugin_differences import chosen_plugins, missing_plugins, mixed_plugins
 from distinv.client.servers import Server, host_and_port
@@ -349,7 +352,7 @@ def put_back(replies: Sequence[StatusReply]) -> tuple[str, ...]:
     return tuple(
         [
             f"the disk of {reply.name} was rolled back to an earlier state "
-            f"({datetime_of(reply.put_back_us).astimezone():%Y-%m-%d %H:%M}); its data was "
+            f"({format_time(datetime_of(reply.put_back_us))}); its data was "
             "archived, and it has joined as a new server"
             for reply in replies
             if reply.put_back_us

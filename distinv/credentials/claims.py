@@ -13,6 +13,10 @@ from zlib import crc32
 import msgspec
 from msgspec import Meta
 
+from distinv._util.times import (
+    DAY_END,
+    parse_time,
+)
 from distinv.credentials.rights import RIGHTS, SETS
 from distinv.errors import ConfigError
 
@@ -231,7 +235,8 @@ def _parse_expiry(text: str) -> date | timedelta:
     try:
         if text[-1:] in "dD" and text[:-1].isdigit():
             return timedelta(days=int(text[:-1]))
-        return date.fromisoformat(text) if len(text) <= 10 else datetime.fromisoformat(text)
+        at = parse_time(text, DAY_END, zone=UTC)
+        return at.date() if len(text) <= 10 else at
     except (ValueError, OverflowError):
         raise ConfigError(
             f"invalid expiry {text!r:.60}: expected a date (2027-01-31), a timestamp "

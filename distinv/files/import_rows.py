@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby
@@ -15,6 +14,10 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from attrs import frozen
 
+from distinv._util.times import (
+    UnclearTime,
+    parse_time,
+)
 from distinv.api import calls
 from distinv.api.arguments import time_us_of, with_defaults
 from distinv.errors import InvalidQuantity, InvalidRequest
@@ -155,12 +158,14 @@ def _time(row: Row, column: str) -> datetime:
     """Read an ISO 8601 date and time. Without an offset, it is in the local time zone."""
     text = str(row.values[column]).strip()
     # A date alone does not say whether the movement came before that day's stocktake.
-    with suppress(ValueError, OverflowError, OSError):
-        if re.match(r"[0-9]{4}-..-..[T ]..:", text):
-            return datetime.fromisoformat(re.sub(r" (?=[+-])", "", text[:50])).astimezone(UTC)
-    raise InvalidRequest(
-        f"{column} must be a date and time such as '2026-03-01 14:30+01:00', not {text!r:.60}"
-    )
+    try:
+        return parse_time(text).astimezone(UTC)
+    except UnclearTime as error:
+        raise InvalidRequest(f"{column}: {error}") from None
+    except (ValueError, OverflowError):
+        raise InvalidRequest(
+            f"{column} must be a date and time such as '2026-03-01 14:30+01:00', not {text!r:.60}"
+        ) from None
 
 
 def _scale(row: Row) -> int | None:

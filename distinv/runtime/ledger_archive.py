@@ -52,6 +52,7 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger import ledger_page
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.inventory.state.moments import check_not_a_date
 from distinv.inventory.state.tables import Tables
 from distinv.model import LedgerEntry, Page, datetime_of
 from distinv.runtime.backup import check_target, publish
@@ -196,6 +197,7 @@ def _last_before(path: Path, before: int | datetime) -> Record | None:
         if isinstance(before, datetime):
             end = ledger.first_seq_at(time_us_of(before), state.seq)
         else:
+            check_not_a_date(before, state.seq, state.skips)
             end = min(before, state.seq + 1)
         return state.horizon.remaining(ledger.last_record(end - 1))
 

@@ -20,6 +20,9 @@ from attrs import frozen
 from msgspec.structs import astuple, replace
 
 from distinv._util.progress import report
+from distinv._util.times import (
+    format_time,
+)
 from distinv.api.arguments import time_us_of
 from distinv.entry import EntryKind, make_entry
 from distinv.errors import ConfigError, StorageError
@@ -91,9 +94,7 @@ def check_until(state: StoreState, until: int | datetime) -> None:
 
 
 def _name(point: int | datetime) -> str:
-    if isinstance(point, datetime):
-        return point.astimezone().isoformat(" ", "seconds")
-    return f"seq {point}"
+    return format_time(point) if isinstance(point, datetime) else f"seq {point}"
 
 
 def rewind(store: Path, until: int | datetime) -> Dropped:

@@ -29,7 +29,7 @@ _LAST_S = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp())
 
 def _format_time(time_us: int) -> str:
     moment = datetime.fromtimestamp(min(time_us // SECOND_US, _LAST_S), UTC)
-    return f"{moment:%Y-%m-%d at %H:%M} UTC"
+    return f"{moment:%Y-%m-%d %H:%M} UTC"
 
 
 class Permissions:

@@ -18,6 +18,9 @@ from typing import Any, Literal, TypeVar, get_args, get_type_hints
 import msgspec
 from attrs import Factory, define, frozen
 
+from distinv._util.times import (
+    parse_time,
+)
 from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
@@ -259,10 +262,10 @@ def _seq_or_time(name: str, text: str | None) -> int | datetime | None:
     if text is None or (text.isdecimal() and len(text) < 19):
         return None if text is None else int(text)
     try:
-        return datetime.fromisoformat(text)
+        return parse_time(text, local=False)
     except ValueError:
         raise InvalidRequest(
-            f"`{name}` must be a seq, or a time such as 2027-01-31T18:00Z or "
+            f"`{name}` must be a seq, or a time with a time zone, such as 2027-01-31T18:00Z or "
             "2027-01-31T19:00%2B01:00 (`+` must be encoded in a URL)."
         ) from None
 

@@ -29,7 +29,7 @@ _BLOCK = re.compile(
 )
 _TYPED = re.compile(r"^\$ (?P<command>.*)\n(?P<output>(?:[^$\n].*\n|\n)*)", re.MULTILINE)
 _VARIES = re.compile(
-    r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d\d:\d\d(?= UTC)|"
+    r"\d{4}-\d\d-\d\d [\d:.]+[+-]\d\d:\d\d|\d\d:\d\d(?= UTC)|"
     r"\b[0-9a-f]{16}\b|(?<=key )[0-9a-f]{8}|(?<=\bseq )\d+|\d+(?= ledger rows)"
 )
 """Output that differs between runs: times, random values and the position of a backup."""

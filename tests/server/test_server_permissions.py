@@ -204,8 +204,8 @@ def test_credential_expires_by_log_time() -> None:
     assert len(shop.ask(THIEF, session, 1, SHIP)) == 1
     shop.time_us += 1
     denied = shop.ask(THIEF, session, 2, SHIP)
-    assert "the credential of till-8 expired on 1970-01-01 at 00:01 UTC" in denied.detail
-    assert "server time is 1970-01-01 at" in denied.detail
+    assert "the credential of till-8 expired on 1970-01-01 00:01 UTC" in denied.detail
+    assert "server time is 1970-01-01 00:" in denied.detail
     assert len(shop.ask(THIEF, session, 2, b"")) == 1, "a cancellation is still allowed"
 
 

@@ -13,7 +13,7 @@ from distinv.inventory.protocol.history import NON_MOVING_KINDS, Record, ledger_
 from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow, LedgerUntilQuery
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.moments import pin_of
+from distinv.inventory.state.moments import check_not_a_date, pin_of
 from distinv.inventory.state.numbering import Skip
 from distinv.inventory.state.tables import Tables
 
@@ -35,6 +35,7 @@ def ledger_page(
             f"The ledger up to seq {horizon.seq} has been archived. Start after that seq, and read "
             "earlier entries from the archive with `distinv ledger --file`."
         )
+    check_not_a_date(query.since_seq or 0, last_seq, skips)
     first, last = _bounds(reader, query, horizon.seq + 1, last_seq)
     if isinstance(query, LedgerUntilQuery):
         last = min(last, pin_of(tables, query.until, last_seq, skips).seq)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from distinv.errors import InvalidRequest, lost_seq
@@ -10,6 +11,14 @@ from distinv.inventory.state.ledger_blocks import LAST_SEQ
 from distinv.inventory.state.numbering import Skip, is_lost
 from distinv.inventory.state.tables import Tables
 from distinv.model import datetime_of
+
+_COMPACT_DATE = re.compile(r"(20\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])(\d\d){0,3}")
+
+
+def check_not_a_date(seq: int, last_seq: int, skips: Sequence[Skip]) -> None:
+    """Raise InvalidRequest for a number such as 20261025, unless the history has that seq."""
+    if (seq > last_seq + 1 or is_lost(skips, seq)) and (day := _COMPACT_DATE.fullmatch(str(seq))):
+        raise InvalidRequest(f"There is no seq {seq}. Write a date as {day[1]}-{day[2]}-{day[3]}.")
 
 
 def pin_of(

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from datetime import date, datetime, time
+from datetime import datetime, time
 from functools import cache
 
 from starlette.responses import Response
 
+from distinv._util.times import (
+    DAY_END,
+    DAY_START,
+    parse_time,
+)
 from distinv.model import Cursor, LedgerEntry, Page
 from distinv.web.page.language import FormError
 from distinv.web.page.listing import Fetch, Row, Table, item_of, read_all, read_screen, sku_filter
@@ -47,7 +52,7 @@ async def table(visit: Visit) -> Table:
 
 def _entries(visit: Visit) -> Fetch[LedgerEntry]:
     _, sku = visit.language, sku_filter(visit)
-    since, until = _moment(visit, "from", time.min), _moment(visit, "to", time.max)
+    since, until = _moment(visit, "from", DAY_START), _moment(visit, "to", DAY_END)
     if since and until and since > until:
         raise FormError(_("The first day is after the last day."))
 
@@ -71,6 +76,6 @@ def _moment(visit: Visit, name: str, of_day: time) -> datetime | None:
     """Return a time on the day in a parameter, in the time zone of the web server."""
     _, text = visit.language, visit.query.get(name, "").strip()
     try:
-        return datetime.combine(date.fromisoformat(text), of_day).astimezone() if text else None
-    except (ValueError, OverflowError):
+        return parse_time(text, of_day) if text else None
+    except ValueError:
         raise FormError(_("Enter a date such as 2026-12-31.")) from None

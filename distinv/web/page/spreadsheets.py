@@ -8,6 +8,9 @@ from decimal import Decimal
 
 from starlette.responses import Response
 
+from distinv._util.times import (
+    format_short_time,
+)
 from distinv.files.workbook_loader import EXACT_IN_A_CELL
 from distinv.files.writing import as_text
 from distinv.web.page.language import Language
@@ -25,7 +28,7 @@ def csv_line(cells: Iterable[str | Decimal | datetime | None], language: Languag
 
 def _cell(value: str | Decimal | datetime | None, decimal_mark: str) -> str:
     if isinstance(value, datetime):
-        return value.astimezone().strftime("%Y-%m-%d %H:%M:%S")
+        return format_short_time(value)  # A spreadsheet treats a time with an offset as text.
     if isinstance(value, Decimal):
         whole, _, decimals = f"{value:f}".partition(".")
         decimals = decimals.rstrip("0")
