@@ -19,7 +19,7 @@ from distinv._util.entropy import random_id
 from distinv._util.progress import report
 from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
-from distinv.errors import ConfigError, StorageError
+from distinv.errors import ConfigError, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
@@ -210,7 +210,7 @@ def copy_for_cluster(
     _copy_store(store, target)
     problem = read_with(target, first_problem)
     if problem is not None:
-        raise StorageError(f"{store} is damaged: {problem}")
+        raise StoreDamaged(f"{store} is damaged: {problem}")
     dropped = None if until is None else rewind(target, until)
     if dropped is not None and (problem := read_with(target, first_problem)) is not None:
         raise StorageError(f"{store} cannot be restored to that point: {problem}")
@@ -236,7 +236,7 @@ def check_file(path: Path, origin: Path, outcome: str) -> None:
         return first_problem(database)
 
     if (problem := read_with(path, check)) is not None:
-        raise StorageError(f"{origin} is damaged and {outcome} ({problem}). {DAMAGE_ADVICE}")
+        raise StoreDamaged(f"{origin} is damaged and {outcome} ({problem}). {DAMAGE_ADVICE}")
 
 
 def first_problem(database: sqlite3.Connection) -> str | None:

@@ -12,9 +12,8 @@ from attrs import evolve, frozen
 from distinv._util.progress import report
 from distinv._util.scratch import remove_abandoned, scratch_dir
 from distinv.entry import EntryKind, decode_voters
-from distinv.errors import ConfigError, StorageError
+from distinv.errors import ConfigError, StorageError, StoreDamaged
 from distinv.inventory.database.check import untrusted_problems
-from distinv.inventory.database.file_checksum import ChecksumMismatch
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import NewerSchema, check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
@@ -94,7 +93,7 @@ def verify(path: Path) -> Verified:
 def _verified(store: Path) -> Verified:
     try:
         return read_store(store, lambda database: _compared(store, database))
-    except (sqlite3.Error, ChecksumMismatch) as error:
+    except (sqlite3.Error, StoreDamaged) as error:
         return Verified(store, 0, 0, (str(error),))
 
 

@@ -12,16 +12,12 @@ from io import BufferedIOBase
 from pathlib import Path
 
 from distinv._util.progress import report
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 
 _HEADER_BYTES = 100
 _FORMAT, _WITHOUT_WAL = slice(18, 20), b"\1\1"
 _COUNTER, _COUNTER_COPY, _MARKER = slice(24, 28), slice(92, 96), b"\xff" * 4
 _CHECKSUM, _CHECKSUM_BYTES = slice(72, 92), 20
-
-
-class ChecksumMismatch(StorageError):
-    """A backup or an archive has changed since it was written."""
 
 
 def write_checksum(path: Path) -> None:
@@ -38,7 +34,7 @@ def write_checksum(path: Path) -> None:
 
 
 def verify_checksum(path: Path) -> bool:
-    """Check a file's checksum, or return False if it has none. Raises StorageError or OSError."""
+    """Check a file's checksum, or return False if it has none. Raises StoreDamaged or OSError."""
     real = path.resolve()
     # Closing a descriptor of an open store would release this process's SQLite locks.
     if not real.is_file() or all(Path(f"{real}-{each}").exists() for each in ("wal", "shm")):
@@ -48,7 +44,7 @@ def verify_checksum(path: Path) -> bool:
         if _MARKER not in (header[_COUNTER], header[_COUNTER_COPY]):
             return False
         if header[_CHECKSUM] != _checksum(header, file):
-            raise ChecksumMismatch(
+            raise StoreDamaged(
                 f"{path} is damaged: its checksum does not match. Use another copy, or keep this "
                 "file and run `distinv salvage`"
             )
