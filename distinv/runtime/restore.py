@@ -107,6 +107,13 @@ def store_in(data_dir: Path) -> Path:
     return store
 
 
+def outvoted_problem(store: Path) -> str | None:
+    """Describe a store that its peers contradicted. Such a store may pass every other check."""
+    if store.name == STORE_FILE and (mark := store.with_name("outvoted")).exists():
+        return f"a majority of the servers contradicted the store, as {mark} records"
+    return None
+
+
 def _os_error(data_dir: Path, error: OSError) -> StorageError:
     # For a copy, `filename2` is the destination.
     where = error.filename2 or error.filename or data_dir
@@ -235,7 +242,7 @@ def check_file(path: Path, origin: Path, outcome: str) -> None:
             return str(error)
         return first_problem(database)
 
-    if (problem := read_with(path, check)) is not None:
+    if (problem := outvoted_problem(origin) or read_with(path, check)) is not None:
         raise StoreDamaged(f"{origin} is damaged and {outcome} ({problem}). {DAMAGE_ADVICE}")
 
 

@@ -21,7 +21,7 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
 from distinv.runtime.backlog import Backlog, read_backlog
-from distinv.runtime.restore import reporting_os_errors, state_of, store_in
+from distinv.runtime.restore import outvoted_problem, reporting_os_errors, state_of, store_in
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogFactory
@@ -91,6 +91,8 @@ def verify(path: Path) -> Verified:
 
 
 def _verified(store: Path) -> Verified:
+    if problem := outvoted_problem(store):
+        return Verified(store, 0, 0, (problem,))
     try:
         return read_store(store, lambda database: _compared(store, database))
     except (sqlite3.Error, StoreDamaged) as error:

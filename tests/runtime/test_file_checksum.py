@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -99,11 +99,16 @@ def test_copy_with_data_in_its_wal_gets_no_checksum(path: Path) -> None:
         write_checksum(path)
 
 
+def outvote(store: Path) -> None:
+    store.with_name("outvoted").touch()
+
+
+@pytest.mark.parametrize("damage", [change_a_level, outvote])
 def test_backup_and_verify_advise_keeping_a_damaged_store(
-    path: Path, capsys: pytest.CaptureFixture[str]
+    path: Path, damage: Callable[[Path], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
     node, new = path.with_name("node"), path.with_name("new")
-    change_a_level(restore(path, node, cluster_name="shop").path)
+    damage(restore(path, node, cluster_name="shop").path)
     for command in ["verify"], ["backup", str(new), "--data"]:
         assert main([*command, str(node)]) != 0
         printed = "".join(capsys.readouterr())
