@@ -1,17 +1,21 @@
 """Cluster bootstrap: how uninitialized servers form a cluster without any configuration.
 
-A proposal consists of a cluster id and a voter set, and becomes the first entry of the log. A
-server accepts at most one proposal at a time, and permanently rejects any other that it is offered.
-Both decisions are durable.
+Invariants:
 
-The cluster exists as soon as a majority of the proposed voters has accepted. Any of them may be the
-first to notice, so any acceptor can finish the work of a proposer that crashed. A server abandons
-an accepted proposal only when rejections have made a majority impossible.
+1. Fewer than `2 * expect` uninitialized servers never found two clusters, whatever the network
+   does.
+2. Servers that reach each other within the discovery window end in one cluster. If one exists, they
+   join it.
 
-Before it proposes, a server listens for an existing cluster for a whole discovery window. The
-window advances only while the server is announcing itself, which requires a durable id and a
-process that is not paused. The server skips the window if all expected servers are present and it
-cannot form the cluster without their consent.
+A proposal consists of a cluster id and a voter set, and becomes the first entry of the log. Its
+*founders* are the proposer and all uninitialized servers that the proposer has discovered, whether
+they vote or not. There are at least `expect` founders, and every one must accept. A server holds at
+most one proposal at a time, so two clusters never share a founder. A server accepts only after it
+has listened for a whole discovery window without finding a cluster.
+
+This is two-phase commit with presumed abort. The proposer is a voter, and accepts last. Until then
+it keeps the proposal on disk as rejected, so a crash withdraws the proposal. Acceptance by all
+voters therefore proves that the cluster exists, and one rejection proves that it never will.
 
 This state machine does no I/O. `Node` makes its records durable before sending its responses.
 """
@@ -24,11 +28,11 @@ from typing import TypeAlias
 from attrs import define, frozen
 
 from distinv.config import Limits, Timing
-from distinv.core.quorum import can_win, is_quorum
 from distinv.entry import ClusterId, NodeId, Voter, VoterSet
 from distinv.storage.api import BootstrapRecord
 from distinv.transport.api import Address
 from distinv.wire.messages import Beacon, BootstrapOffer, BootstrapReply
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 _ATTEMPTS_WITHOUT_BACKOFF = 3
 """Number of abandoned proposals before the backoff starts to grow. A few are normal when several
@@ -50,6 +54,19 @@ class _UninitializedPeer:
     sees: tuple[int, ...]
     last_seen: int
     address: Address | None
+    is_older: bool
+    """Whether the server runs a release that is content with a majority of the voters, and that
+    ignores a proposal in which it has no vote.
+    """
+
+
+@frozen
+class _Draft:
+    """This server's own proposal, while the other founders have yet to accept it."""
+
+    proposal: VoterSet
+    founders: dict[NodeId, str]
+    """The names of the other founders, by id."""
 
 
 @frozen
@@ -75,7 +92,7 @@ class SendOffer:
 
 @frozen
 class ProposalChosen:
-    """Action: start the log with this proposal, which a majority has accepted."""
+    """Action: start the log with this proposal, which all founders have accepted."""
 
     proposal: VoterSet
 
@@ -95,6 +112,10 @@ def odd_voters(members: int, voters_max: int) -> int:
     return usable if usable % 2 else max(1, usable - 1)
 
 
+def _rejection(to: NodeId, cluster_id: int) -> SendResponse:
+    return SendResponse(to, BootstrapReply(cluster_id, False, None))
+
+
 class Bootstrap:
     """Bootstrap state of one uninitialized server."""
 
@@ -111,19 +132,21 @@ class Bootstrap:
         random: Random,
         now: int,
         joins: int = 0,
+        protocol: int = NEWEST_PROTOCOL,
     ) -> None:
         """`joins` is the id of the existing cluster to join, or 0 if none is known."""
         self._self_id = self_id
         self._server_name = server_name
         self._cluster_name = cluster_name
         self._expect = expect
+        self._protocol = protocol
         self._timing = timing
         self._limits = limits
         self._random = random
         self.accepted = record.accepted
         self._rejected: list[int] = list(record.refused)
         self._agreed: list[NodeId] = []
-        self._denied: list[NodeId] = []
+        self._draft: _Draft | None = None
         self._accepted_durable = record.accepted is not None
         self._uninitialized: dict[NodeId, _UninitializedPeer] = {}
         self._existing = self._joins = 0 if record.accepted is not None else joins
@@ -139,10 +162,8 @@ class Bootstrap:
         """Number of abandoned proposals, which determines the backoff. It is reset when a peer
         newly discovers this server.
         """
-        self._backoff_until = now
-        """Earliest time of the next proposal. Rapid retries would fill up the list of rejected
-        proposals.
-        """
+        self._peers_ready_at = now
+        """Time by which the discovery windows of all known peers should have ended."""
         self._offer_at = now
         self._waiting_logged_at = 0
         self._alarm_at = now
@@ -163,7 +184,7 @@ class Bootstrap:
         return BootstrapRecord(self.accepted, tuple(self._rejected))
 
     def deadline(self) -> int:
-        return self._offer_at if self.accepted is not None else self._propose_at
+        return self._propose_at if self._pending is None else self._offer_at
 
     # --- events -------------------------------------------------------------------------------
 
@@ -185,17 +206,14 @@ class Bootstrap:
             ):
                 # Reset the backoff: that server may have been waiting for another cluster until
                 # now.
-                self._abandoned, self._backoff_until = 0, now
+                self._abandoned = 0
                 self._propose_at = min(self._propose_at, now + self._timing.retry_us)
+            is_older = beacon.newest_protocol < min(self._protocol, Since.UNANIMOUS_BOOTSTRAP)
             self._uninitialized[source] = _UninitializedPeer(
-                beacon.server_name, beacon.expect, beacon.blank_peers, now, address
+                beacon.server_name, beacon.expect, beacon.blank_peers, now, address, is_older
             )
-            if self._odd(self._expect) > 1 and len(self._uninitialized) + 1 >= self._expect:
-                # Skipping the rest of the window is safe, because a server that knows of an
-                # existing cluster rejects the proposal.
-                self._steps_left = 0
-                self._propose_at = min(self._propose_at, max(now, self._backoff_until))
             if before is None:
+                self._peers_ready_at = now + self._timing.discovery_window_us
                 found = len(self._uninitialized) + 1
                 awaited = f" of {self._expect}" if self._expect else ""
                 return [
@@ -213,13 +231,16 @@ class Bootstrap:
         from the cluster given as `joins`, which may be the cluster that it belonged to before a
         reset.
         """
+        if self.accepted is not None and self.accepted.cluster_id == beacon.cluster_id:
+            return [ProposalChosen(self.accepted)]
         silent = now - self._last_contact_at > self._timing.link_idle_us
         other = beacon.leader and silent and self._existing != self._joins
         if beacon.cluster_id == self._existing:
             self._last_contact_at = now
-        elif self.accepted is None and (not self._existing or other):
+        elif not self._existing or other:
             self._existing, self._last_contact_at = beacon.cluster_id, now
-            return [LogMessage("info", f"found cluster {beacon.cluster_id:016x}, joining it")]
+            found = LogMessage("info", f"found cluster {beacon.cluster_id:016x}, joining it")
+            return [found] if self._draft is None else [*self._abandon(now), found]
         return []
 
     def wait(self, now: int) -> None:
@@ -243,21 +264,21 @@ class Bootstrap:
                 del self._uninitialized[node]
 
     def on_offer(self, source: NodeId, proposal: VoterSet, now: int) -> list[BootstrapAction]:
-        """Accept an offered proposal, or reject it permanently."""
-        if proposal.cluster_name != self._cluster_name or self._self_id not in proposal.ids:
+        """Accept an offered proposal, or reject it permanently.
+
+        A server that cannot decide yet stays silent, because the sender repeats its offer.
+        """
+        if proposal.cluster_name != self._cluster_name or not self._well_formed(proposal):
             return []
-        if not self._well_formed(proposal):
-            return []
-        cluster_id = proposal.cluster_id
-        if self.accepted is not None and self.accepted.cluster_id == cluster_id:
-            return [SendResponse(source, BootstrapReply(cluster_id, True, None))]
+        cluster_id, pending = proposal.cluster_id, self._pending
+        if pending is not None and pending.cluster_id == cluster_id:
+            return self._confirm(source, cluster_id) if self._draft is None else []
         if cluster_id in self._rejected:
-            return [SendResponse(source, BootstrapReply(cluster_id, False, self.accepted))]
-        if self.accepted is not None:
+            return [_rejection(source, cluster_id)]
+        if pending is not None or self._existing not in (0, cluster_id):
             return self._reject(source, cluster_id)
-        if self._existing not in (0, cluster_id):
-            return self._reject(source, cluster_id)
-        if self._expect and len(proposal.voters) != self._odd(self._expect):
+        votes = self._self_id in proposal.ids
+        if votes and self._expect and len(proposal.voters) != self._odd(self._expect):
             # Reject the proposal rather than ignore it, so that its proposer is free to propose
             # again.
             return [
@@ -268,38 +289,43 @@ class Bootstrap:
                 ),
                 *self._reject(source, cluster_id),
             ]
-        if self._rejections_full():
+        if self._steps_left or self._rejections_full():
             return []
-        return [
-            *self._accept(proposal, now),
-            SendResponse(source, BootstrapReply(cluster_id, True, None)),
-        ]
+        return [*self._accept(proposal, now), *self._confirm(source, cluster_id)]
+
+    def _confirm(self, source: NodeId, cluster_id: int) -> list[BootstrapAction]:
+        """Report this server's acceptance, unless `source` might count it toward a mere majority.
+
+        An older server gets its response only when all other voters have accepted.
+        """
+        peer = self._uninitialized.get(source)
+        if peer is None or (peer.is_older and self._awaited().keys() - {source}):
+            return []
+        return [SendResponse(source, BootstrapReply(cluster_id, True, None))]
 
     def on_response(
         self, source: NodeId, answer: BootstrapReply, now: int
     ) -> list[BootstrapAction]:
-        """Handle a voter's response to the proposal that this server has accepted."""
-        accepted = self.accepted
-        if accepted is None or answer.cluster_id != accepted.cluster_id:
+        """Handle a founder's response to the pending proposal."""
+        pending = self._pending
+        if pending is None or answer.cluster_id != pending.cluster_id:
             return []
-        if source not in accepted.ids or source in self._agreed or source in self._denied:
+        if source not in self._awaited():
             return []
         self._last_contact_at = now
-        if answer.accepted:
-            self._agreed.append(source)
-            return self._check_majority()
-        self._denied.append(source)
-        if can_win([accepted.ids], self._denied):
-            return []
-        actions = self._abandon(accepted, now)
-        if answer.rival is not None:
-            actions += self._accept_rival(answer.rival, now)
-        return actions
+        if not answer.accepted:
+            return self._abandon(now)
+        self._agreed.append(source)
+        if self._draft is not None and not self._awaited():
+            self._draft = None
+            self._rejected.remove(pending.cluster_id)
+            return self._accept(pending, now)
+        return self._check_chosen()
 
     def on_dissolved(self, cluster_id: int, now: int) -> list[BootstrapAction]:
         """Stop waiting for a cluster that has been dissolved."""
         if self.accepted is not None and self.accepted.cluster_id == cluster_id:
-            return self._abandon(self.accepted, now)
+            return self._abandon(now)
         if self._existing == cluster_id:
             self._existing = 0
             self._steps_left, self._propose_at = _WINDOW_STEPS, now + self._step_us
@@ -313,7 +339,7 @@ class Bootstrap:
         if self.accepted is None:
             return []
         self._accepted_durable = True
-        return self._check_majority()
+        return self._check_chosen()
 
     def on_deadline(self, now: int, *, announces: bool = True) -> list[BootstrapAction]:
         """Take the next bootstrap step: resend a proposal, keep waiting for peers, or propose a
@@ -322,20 +348,12 @@ class Bootstrap:
         `announces` is true if this server is sending beacons. The discovery window advances only
         then, because an existing cluster needs a beacon to respond to.
         """
-        if self.accepted is not None:
-            if now < self._offer_at:
-                return []
-            self._offer_at = now + self._timing.retry_us
-            if chosen := self._check_majority():
-                # This happens to a sole voter that crashed after its acceptance became durable.
-                return chosen
-            answered = (*self._agreed, *self._denied, self._self_id)
-            offers = [
-                SendOffer(voter, BootstrapOffer(self.accepted))
-                for voter in self.accepted.ids
-                if voter not in answered
-            ]
-            return [*offers, *self._warn_if_stuck(now)]
+        stale = now - self._peer_timeout_us
+        self._uninitialized = {
+            node: peer for node, peer in self._uninitialized.items() if peer.last_seen > stale
+        }
+        if self._pending is not None:
+            return [] if now < self._offer_at else self._offer(self._pending, now)
         if now < self._propose_at:
             return []
         if self._steps_left and announces:
@@ -353,20 +371,42 @@ class Bootstrap:
         """Length of silence after which an uninitialized peer is considered gone."""
         return 4 * self._timing.beacon_unjoined_us + self._timing.discovery_window_us
 
+    @property
+    def _pending(self) -> VoterSet | None:
+        """The proposal that this server has made or accepted."""
+        return self.accepted if self._draft is None else self._draft.proposal
+
+    def _awaited(self) -> dict[NodeId, str]:
+        """Return the ids and names of the servers that have yet to confirm the pending proposal."""
+        if self._draft is not None:
+            asked = self._draft.founders
+        else:
+            assert self.accepted is not None
+            asked = {NodeId(each.node): each.name for each in self.accepted.voters}
+        agreed = (*self._agreed, self._self_id)
+        return {node: name for node, name in asked.items() if node not in agreed}
+
+    def _offer(self, proposal: VoterSet, now: int) -> list[BootstrapAction]:
+        self._offer_at = now + self._timing.retry_us
+        if chosen := self._check_chosen():
+            # This happens to a sole voter that crashed after its acceptance became durable.
+            return chosen
+        awaited = self._awaited()
+        if self._draft is not None and any(node not in self._uninitialized for node in awaited):
+            return self._abandon(now)
+        offers = [SendOffer(node, BootstrapOffer(proposal)) for node in awaited]
+        return [*offers, *self._warn_if_stuck(now)]
+
     def _maybe_propose(self, now: int) -> list[BootstrapAction]:
         self._propose_at = (
             now + self._timing.retry_us + self._random.randrange(self._timing.retry_us)
         )
         if self._existing or self._rejections_full():
             return self._warn_if_stuck(now)
-        stale = now - self._peer_timeout_us
-        self._uninitialized = {
-            node: peer for node, peer in self._uninitialized.items() if peer.last_seen > stale
-        }
-        ready = [
-            node for node, peer in self._uninitialized.items() if peer.expect in (0, self._expect)
-        ]
-        found = sorted([*ready, self._self_id])
+        if now < self._peers_ready_at:
+            self._propose_at = self._peers_ready_at
+            return []
+        found = self._eligible(self._expect)
         if len(found) < self._expect:
             if now - self._waiting_logged_at < self._timing.beacon_us:
                 return []
@@ -374,37 +414,57 @@ class Bootstrap:
             return [
                 LogMessage("info", f"waiting for servers: found {len(found)} of {self._expect}")
             ]
-        if found[0] != self._self_id:
-            # Only the lowest id proposes. If that server crashes, it expires from the list above.
+        if any(self._yields_to(node, now) for node in self._uninitialized):
             return []
-        members = found[: self._expect] if self._expect else found
-        voters = tuple(
-            Voter(
-                node, self._server_name if node == self._self_id else self._uninitialized[node].name
-            )
-            for node in members[: self._odd(len(members))]
-        )
+        return self._propose(found[: self._odd(self._expect or len(found))], now)
+
+    def _eligible(self, expect: int) -> list[NodeId]:
+        """Return the servers that count toward `expect`: this one first, and the others by id."""
+        expects = {node: self._uninitialized[node].expect for node in sorted(self._uninitialized)}
+        expects = {self._self_id: self._expect, **expects}
+        return [node for node, each in expects.items() if each in (0, expect)]
+
+    def _yields_to(self, node: NodeId, now: int) -> bool:
+        """Return whether to leave the proposal to a peer, since rival proposals defeat each other.
+
+        The lowest id proposes, unless its beacons keep showing that it finds too few servers.
+        """
+        peer = self._uninitialized[node]
+        found = [each for each in self._eligible(peer.expect) if each in (node, *peer.sees)]
+        may_find_more = now < self._peers_ready_at + 4 * self._timing.beacon_unjoined_us
+        return node < self._self_id and (may_find_more or len(found) >= peer.expect)
+
+    def _propose(self, ids: list[NodeId], now: int) -> list[BootstrapAction]:
+        founders = {
+            node: peer.name
+            for node, peer in self._uninitialized.items()
+            if node in ids or not peer.is_older
+        }
+        names = {self._self_id: self._server_name, **founders}
+        voters = tuple(Voter(node, names[node]) for node in sorted(ids))
         cluster_id = ClusterId(self._random.randrange(1, 1 << 63))
         proposal = VoterSet(self._cluster_name, cluster_id, voters)
-        return [
-            LogMessage("info", "proposing the cluster: " + ", ".join(each.name for each in voters)),
-            *self._accept(proposal, now),
-        ]
+        text = "proposing the cluster: " + ", ".join(each.name for each in voters)
+        if not founders:
+            return [LogMessage("info", text), *self._accept(proposal, now)]
+        self._draft = _Draft(proposal, founders)
+        self._rejected.append(cluster_id)
+        self._last_contact_at = now
+        return [LogMessage("info", text), Persist(self.record()), *self._offer(proposal, now)]
 
     def _warn_if_stuck(self, now: int) -> list[BootstrapAction]:
         """Log a warning if bootstrap seems stuck; only an operator can resolve that."""
         waited_us = now - self._last_contact_at
-        full = self.accepted is None and not self._existing
+        full = self._pending is None and not self._existing
         if now < self._alarm_at or not (full or waited_us > self._timing.link_idle_us):
             return []
         self._alarm_at = now + self._timing.alarm_us
         seconds = waited_us // 1_000_000
-        if self.accepted is not None:
-            answered = (*self._agreed, *self._denied, self._self_id)
-            silent = [each.name for each in self.accepted.voters if each.node not in answered]
+        if self._pending is not None:
+            silent = ", ".join(self._awaited().values())
             text = (
-                f"cannot bootstrap the cluster: no response from {', '.join(silent)} for "
-                f"{seconds} s. If those servers are running but have lost their data "
+                f"cannot bootstrap the cluster: no response from {silent} for {seconds} s. Check "
+                "that those servers are running and reachable. If they have lost their data "
                 "directories, remove this server's data directory as well; it holds no data yet"
             )
         elif self._existing:
@@ -423,7 +483,6 @@ class Bootstrap:
     def _accept(self, proposal: VoterSet, now: int) -> list[BootstrapAction]:
         self.accepted = proposal
         self._accepted_durable = False
-        self._agreed, self._denied = [], []
         self._offer_at = self._last_contact_at = now
         return [Persist(self.record())]
 
@@ -431,10 +490,7 @@ class Bootstrap:
         if self._rejections_full():
             return []
         self._rejected.append(cluster_id)
-        return [
-            Persist(self.record()),
-            SendResponse(source, BootstrapReply(cluster_id, False, self.accepted)),
-        ]
+        return [Persist(self.record()), _rejection(source, cluster_id)]
 
     def _rejections_full(self) -> bool:
         """Return whether the list of rejected proposals is full.
@@ -444,42 +500,31 @@ class Bootstrap:
         """
         return len(self._rejected) >= self._limits.bootstrap_rejections_max
 
-    def _abandon(self, accepted: VoterSet, now: int) -> list[BootstrapAction]:
-        """Reject the proposal that this server accepted earlier, because it can no longer win.
+    def _abandon(self, now: int) -> list[BootstrapAction]:
+        """Reject the pending proposal, which frees this server to accept another.
 
-        The server is then free to accept another proposal.
+        Only the proposer may do so without proof that the proposal has failed.
         """
-        self._rejected.append(accepted.cluster_id)
-        self.accepted = None
-        self._accepted_durable = False
+        pending, draft = self._pending, self._draft
+        assert pending is not None
+        if draft is None:
+            self._rejected.append(pending.cluster_id)
+        self.accepted = self._draft = None
+        self._agreed = []
         self._abandoned += 1
+        # Rapid retries would fill up the list of rejected proposals.
         doublings = min(max(0, self._abandoned - _ATTEMPTS_WITHOUT_BACKOFF), _DOUBLINGS_MAX)
-        self._backoff_until = now + self._random.randrange(self._timing.campaign_us << doublings)
-        self._propose_at = self._backoff_until
+        self._propose_at = now + self._random.randrange(self._timing.campaign_us << doublings)
         return [
-            LogMessage("info", "the proposed cluster can no longer get a majority; starting over"),
+            LogMessage("info", "not all servers accepted the proposed cluster; starting over"),
             Persist(self.record()),
+            *[_rejection(node, pending.cluster_id) for node in (draft.founders if draft else ())],
         ]
 
-    def _accept_rival(self, rival: VoterSet, now: int) -> list[BootstrapAction]:
-        usable = (
-            not self._rejections_full()
-            and rival.cluster_name == self._cluster_name
-            and self._self_id in rival.ids
-            and rival.cluster_id not in self._rejected
-            and self._well_formed(rival)
-            and self._existing in (0, rival.cluster_id)
-            and (not self._expect or len(rival.voters) == self._odd(self._expect))
-        )
-        return self._accept(rival, now) if usable else []
-
-    def _check_majority(self) -> list[BootstrapAction]:
-        accepted = self.accepted
-        if accepted is None or not self._accepted_durable:
+    def _check_chosen(self) -> list[BootstrapAction]:
+        if self.accepted is None or not self._accepted_durable or self._awaited():
             return []
-        if not is_quorum([accepted.ids], [*self._agreed, self._self_id]):
-            return []
-        return [ProposalChosen(accepted)]
+        return [ProposalChosen(self.accepted)]
 
     def _odd(self, members: int) -> int:
         return odd_voters(members, self._limits.voters_max)

@@ -60,6 +60,8 @@ class Announcer:
         """Rate limit for endpoint notices, by kind and address."""
         self._foreign_beacons = Throttle(timing.beacon_us, limits.servers_max)
         """Rate limit for the beacons sent to servers of other clusters."""
+        self._introductions = Throttle(2 * timing.beacon_unjoined_us, limits.servers_max)
+        """Rate limit for `_introduce`, by address. Two servers would otherwise reply forever."""
 
     # --- beacons ------------------------------------------------------------------------------
 
@@ -146,7 +148,16 @@ class Announcer:
         lost = beacon.cluster_id == 0 or (beacon.leader == 0 and self._node.serving)
         if lost and own_id:
             endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
+        elif lost:
+            self._introduce(incoming.address, incoming, now)
+        elif beacon.leader_address is not None and self._node.leader is None:
+            self._introduce(beacon.leader_address, incoming, now)
         return True
+
+    def _introduce(self, address: Address, cause: Incoming, now: int) -> None:
+        """Send a beacon to a peer or a leader that this server's address list may lack."""
+        if self._node.identified and self._introductions.allows(address, now):
+            self._endpoint.send_to(address, encode(self._beacon(now)), now, cause.seal)
 
     def _notify_foreign_server(self, incoming: Incoming, now: int) -> None:
         """Send a beacon to a server with a conflicting history, so that it also detects the

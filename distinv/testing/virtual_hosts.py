@@ -95,6 +95,7 @@ class Server(Host):
             "endpoint": network.endpoint(self.id, random=random, limits=limits),
             "election": ELECTIONS[self.settings.election_label],
             "multicast": fanout,
+            "targets": lambda: [BROADCAST],
             "random": random,
             "keyring": None if network.key is None else Keyring([network.key]),
         }
@@ -106,7 +107,6 @@ class Server(Host):
             machine=machine,
             check_command=decode_command_untrusted,
             read_log=self.storage.read,
-            targets=lambda: [BROADCAST],
             now=network.now,
             make_snapshot=self.snapshots.maker,
             snapshot_sink=self.snapshots,

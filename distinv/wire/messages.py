@@ -159,7 +159,7 @@ class BootstrapReply(_Message, frozen=True, tag=6):
     cluster_id: Number
     accepted: bool
     rival: VoterSet | None
-    """The competing proposal that the sender has already accepted, if any."""
+    """The competing proposal that the sender has accepted. Unused since protocol 4."""
 
 
 class Join(_Message, frozen=True, tag=8):

@@ -32,6 +32,7 @@ class Since:
     NOOP_REQUESTS = 3  # A follower can ask its leader for a no-op.
     PIPELINING = 3  # A snapshot's sender honors `SnapshotPull.size`, and accepts bursts.
     STATE_COMPARISON = 4
+    UNANIMOUS_BOOTSTRAP = 4  # A cluster needs all of its founders, including those without a vote.
 
     # Features of the replicated state. Compare these with the protocol that the log records.
     CLUSTER_SETTINGS = 2

@@ -211,12 +211,13 @@ class BootstrapHarness(EventQueue):
         return server.write_id if server.open else server.write_id - 1
 
     def _start_cluster(self, server: Server, proposal: VoterSet) -> None:
-        """Join a new cluster, checking that a majority accepted it durably and that no other
+        """Join a new cluster, checking that all founders accepted it durably and that no other
         cluster shares an acceptor.
         """
         self.bootstrapped[proposal.cluster_id] = proposal
         holders = self.accepted.get(proposal.cluster_id, set())
-        assert 2 * len(holders & set(proposal.ids)) > len(proposal.ids), "no durable majority"
+        assert holders >= set(proposal.ids), "a voter has not accepted durably"
+        assert len(holders) >= min(self.conditions.expect), "fewer founders than expected"
         for other in self.bootstrapped:
             if other != proposal.cluster_id:
                 assert not holders & self.accepted[other], "two clusters share a server"

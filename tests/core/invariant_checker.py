@@ -62,8 +62,7 @@ class InvariantChecker:
             return  # This cluster existed before the test began.
         self.bootstrapped[voters.cluster_id] = voters
         holders = self._accepted.get(voters.cluster_id, set())
-        count = sum(voter in holders for voter in voters.ids)
-        assert 2 * count > len(voters.ids), "bootstrap: a majority has not accepted durably"
+        assert holders >= set(voters.ids), "bootstrap: a voter has not accepted durably"
         for other in self.bootstrapped:
             if other != voters.cluster_id:
                 assert not holders & self._accepted[other], "bootstrap: two clusters share a server"

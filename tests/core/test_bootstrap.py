@@ -63,6 +63,7 @@ def test_bootstrap_waits_for_the_expected_servers() -> None:
 def test_crash_at_any_point_of_bootstrap_leaves_one_cluster(victim: int, kept: int) -> None:
     for step in range(1, 160, 9):
         cluster = CoreCluster(3, bootstrapped=False, seed=step, sync_us=700)
+        assert cluster.run(5_000, lambda first=cluster[1]: "proposing" in "".join(first.log_lines))
         for _ in range(step):
             cluster.run(10_000, lambda: True)
         server = cluster[victim]
@@ -76,6 +77,7 @@ def test_crash_at_any_point_of_bootstrap_leaves_one_cluster(victim: int, kept: i
 def test_crash_of_all_servers_during_bootstrap_leaves_one_cluster() -> None:
     for step in range(1, 160, 7):
         cluster = CoreCluster(3, bootstrapped=False, seed=step, sync_us=700)
+        assert cluster.run(5_000, lambda first=cluster[1]: "proposing" in "".join(first.log_lines))
         for _ in range(step):
             cluster.run(10_000, lambda: True)
         for server in cluster.servers.values():
@@ -133,6 +135,7 @@ def test_cluster_member_rejects_other_proposals() -> None:
     for server in cluster.servers.values():
         cluster.cut((server.id, 4), (4, server.id))
     stray.restart()
+    cluster.run(2_000)
     proposal = voter_set((2, 3, 4), cluster_id=5)
     stray.turn(events.Received(NodeId(2), BootstrapOffer(proposal)))
     assert stray.node.bootstrap is not None
@@ -166,12 +169,14 @@ def test_member_waits_for_its_log_to_sync_before_rejecting_a_proposal() -> None:
 def test_server_keeps_its_leader_when_bootstrap_completes_late() -> None:
     cluster = CoreCluster(3, bootstrapped=False)
     cluster.isolate(3)
+    cluster.run(2_000)
     server, leader = cluster[3], NodeId(1)
     server.turn(events.Received(leader, BootstrapOffer(voter_set((1, 2, 3)))))
     cluster.run(1)
     server.turn(events.Received(leader, Heartbeat(Ballot(1, leader), 1, 1, 0)))
     assert (server.cluster_id, server.node.leader) == (0, leader)
-    server.turn(events.Received(leader, BootstrapReply(CLUSTER_ID, True, None)))
+    for voter in (leader, NodeId(2)):
+        server.turn(events.Received(voter, BootstrapReply(CLUSTER_ID, True, None)))
     assert server.node.role._suspect_at > cluster.now, "it must not call an election"
     cluster.run(100)
     assert (server.cluster_id, server.node.leader) == (CLUSTER_ID, leader)

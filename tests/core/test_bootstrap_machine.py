@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from random import Random
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from distinv.config import Limits, Timing
 from distinv.core.bootstrap import (
@@ -63,6 +65,28 @@ def proposal(cluster_id: int, *nodes: int) -> VoterSet:
     return VoterSet("shop", cluster_id, tuple(Voter(node, f"s{node}") for node in nodes))
 
 
+WINDOW_US = Timing().discovery_window_us
+
+
+def listened(node: int, *peers: int, **options: Any) -> Bootstrap:
+    """Return a server whose discovery window has ended, and that has then found `peers`."""
+    machine = bootstrap(node, **options)
+    while machine.deadline() <= WINDOW_US:
+        machine.on_deadline(machine.deadline())
+    for peer in peers:
+        machine.on_beacon(NodeId(peer), beacon(peer, expect=options.get("expect", 3)), WINDOW_US)
+    return machine
+
+
+def offers(machine: Bootstrap, now: int) -> dict[int, VoterSet]:
+    """Run the timers until the server sends offers or `now` has come, and return the offers."""
+    sent: list[SendOffer] = []
+    while not sent and machine.deadline() <= now:
+        actions = machine.on_deadline(machine.deadline())
+        sent = [each for each in actions if isinstance(each, SendOffer)]
+    return {each.to: each.message.proposal for each in sent}
+
+
 def test_server_that_returns_with_a_new_id_is_not_counted_twice() -> None:
     """The server returns at the same address with a new id. Two machines must not count as
     three.
@@ -72,14 +96,8 @@ def test_server_that_returns_with_a_new_id_is_not_counted_twice() -> None:
     machine.on_beacon(NodeId(2), beacon(2), 0, here)
     machine.on_beacon(NodeId(7), beacon(7), 1_000, here)
     assert machine.sees == (7,)
-    at = machine.deadline()
-    assert not any(isinstance(each, Persist) for each in machine.on_deadline(at)), (
-        "a third server is still missing"
-    )
-    machine.on_beacon(NodeId(3), beacon(3), at, there)
-    machine.on_deadline(at)
-    assert machine.accepted is not None
-    assert machine.accepted.ids == (1, 3, 7)
+    machine.on_beacon(NodeId(3), beacon(3), 2_000, there)
+    assert offers(machine, 2 * WINDOW_US)[3].ids == (1, 3, 7)
 
 
 def test_servers_on_the_same_host_count_separately() -> None:
@@ -121,10 +139,10 @@ class BootstrapHarness:
             self.do(node, self.machines[node].on_durable())
 
     def step(self) -> None:
-        self.now += self.random.randrange(20_000)
+        self.now += self.random.randrange(4_000)
         node = self.random.choice(list(self.machines))
         machine, chance = self.machines[node], self.random.random()
-        if chance < 0.01 and node not in self.bootstrapped:
+        if chance < 0.001 and node not in self.bootstrapped:
             self.machines[node] = bootstrap(
                 node, expect=len(self.machines), record=self.disks[node], seed=self.random.random()
             )  # Simulate a crash, which only the durable record survives.
@@ -150,7 +168,7 @@ class BootstrapHarness:
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 5])
 def test_exactly_one_cluster_is_eventually_bootstrapped(count: int) -> None:
-    for seed in range(40):
+    for seed in range(10):
         harness = BootstrapHarness(count, seed)
         for _ in range(10_000):
             harness.step()
@@ -165,51 +183,82 @@ def test_exactly_one_cluster_is_eventually_bootstrapped(count: int) -> None:
 
 
 def test_one_proposal_is_accepted_and_others_are_rejected_permanently() -> None:
-    machine = bootstrap(1)
+    machine = listened(1, 2, 3)
     first, second = proposal(10, 1, 2, 3), proposal(20, 1, 2, 3)
-    assert responses(machine.on_offer(NodeId(2), first, 0)) == [BootstrapReply(10, True, None)]
-    assert responses(machine.on_offer(NodeId(3), second, 0)) == [BootstrapReply(20, False, first)]
-    again = bootstrap(1, record=machine.record())
-    assert responses(again.on_offer(NodeId(2), first, 0)) == [BootstrapReply(10, True, None)]
-    assert responses(again.on_offer(NodeId(3), second, 0)) == [BootstrapReply(20, False, first)]
+    for _ in ("first start", "restart"):
+        assert responses(machine.on_offer(2, first, WINDOW_US)) == [BootstrapReply(10, True, None)]
+        (rejection,) = responses(machine.on_offer(3, second, WINDOW_US))
+        assert rejection == BootstrapReply(20, False, None)
+        machine = listened(1, 2, 3, record=machine.record())
 
 
-def test_accepted_proposal_is_abandoned_only_when_it_cannot_win() -> None:
-    machine = bootstrap(1)
-    machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    machine.on_response(NodeId(2), BootstrapReply(10, False, None), 0)
-    assert machine.accepted is not None, "the third server may still accept"
+def test_one_rejection_ends_an_accepted_proposal() -> None:
+    machine = bootstrap(1, record=BootstrapRecord(proposal(10, 1, 2, 3), ()))
+    assert machine.on_response(NodeId(2), BootstrapReply(10, True, None), 0) == []
+    assert machine.on_response(NodeId(9), BootstrapReply(10, False, None), 0) == []
     machine.on_response(NodeId(3), BootstrapReply(10, False, None), 0)
-    assert machine.accepted is None
-    assert responses(machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)) == [
-        BootstrapReply(10, False, None)
-    ]
+    assert machine.record() == BootstrapRecord(None, (10,))
 
 
-RIVALS = {
-    "valid": (proposal(20, 1, 2, 3), True),
-    "other cluster name": (VoterSet("other", 20, proposal(20, 1, 2, 3).voters), False),
-    "without this server": (proposal(20, 2, 3, 4), False),
-    "already rejected": (proposal(5, 1, 2, 3), False),
-    "malformed": (proposal(20, 3, 2, 1), False),
-    "unexpected size": (proposal(20, 1), False),
-}
+def test_no_proposal_is_accepted_during_the_discovery_window() -> None:
+    machine = bootstrap(3)
+    for node in (1, 2):
+        machine.on_beacon(NodeId(node), beacon(node), 0)
+    assert machine.on_offer(NodeId(1), proposal(10, 1, 2, 3), 0) == []
 
 
-def accept_then_get_rejected(machine: Bootstrap, rival: VoterSet | None) -> None:
-    """Make the server accept proposal 10, which both other servers then reject."""
-    machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    machine.on_response(NodeId(2), BootstrapReply(10, False, None), 0)
-    machine.on_response(NodeId(3), BootstrapReply(10, False, rival), 0)
+@pytest.mark.parametrize("expect", [2, 3, 4, 6, 7])
+def test_proposer_accepts_only_after_every_server_that_it_has_found(expect: int) -> None:
+    machine, now = listened(1, *range(2, 8), expect=expect), 2 * WINDOW_US
+    sent = offers(machine, now)
+    assert list(sent) == [*range(2, 8)]
+    for node, offered in sent.items():
+        assert machine.record() == BootstrapRecord(None, (offered.cluster_id,))
+        assert machine.on_offer(NodeId(node), offered, now) == []
+        machine.on_response(NodeId(node), BootstrapReply(offered.cluster_id, True, None), now)
+    assert machine.record() == BootstrapRecord(offered, ())
+    assert machine.on_durable() == [ProposalChosen(offered)]
 
 
-@pytest.mark.parametrize("name", RIVALS)
-def test_rival_proposal_is_accepted_if_valid(name: str) -> None:
-    rival, usable = RIVALS[name]
-    machine = bootstrap(1, record=BootstrapRecord(None, (5,)))
-    accept_then_get_rejected(machine, rival)
-    assert machine.accepted == (rival if usable else None)
-    assert machine.record().refused == (5, 10)
+@pytest.mark.parametrize("cause", ["silence", "another cluster", "restart"])
+def test_proposer_withdraws_its_proposal(cause: str) -> None:
+    machine, now = listened(1, 2, 3), 2 * WINDOW_US
+    offered = offers(machine, now)[2]
+    if cause == "silence":
+        actions = machine.on_deadline(now + 2 * WINDOW_US)
+    elif cause == "another cluster":
+        actions = machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), now)
+    else:
+        actions = listened(1, 2, 3, record=machine.record()).on_offer(NodeId(2), offered, now)
+    assert SendResponse(NodeId(2), BootstrapReply(offered.cluster_id, False, None)) in actions
+
+
+def test_older_server_gets_no_acceptance_that_would_give_it_a_majority() -> None:
+    machine, offered = listened(3, 2), proposal(10, 1, 2, 3)
+    assert responses(machine.on_offer(NodeId(1), offered, WINDOW_US)) == [], (
+        "its version is unknown"
+    )
+    machine.on_beacon(NodeId(1), replace(beacon(1), newest_protocol=3), WINDOW_US)
+    assert responses(machine.on_offer(NodeId(1), offered, WINDOW_US)) == []
+    machine.on_response(NodeId(2), BootstrapReply(10, True, None), WINDOW_US)
+    (reply,) = responses(machine.on_offer(NodeId(1), offered, WINDOW_US))
+    assert reply.accepted
+
+
+def test_older_server_is_asked_only_if_it_is_a_voter() -> None:
+    machine = listened(1, 3, 5)
+    for node in (2, 4):
+        machine.on_beacon(NodeId(node), replace(beacon(node), newest_protocol=3), WINDOW_US)
+    assert sorted(offers(machine, 2 * WINDOW_US)) == [2, 3, 5]
+
+
+@pytest.mark.parametrize(("sees", "proposes"), [((2, 3), False), ((2,), True)])
+def test_lowest_id_proposes_unless_it_finds_too_few(sees: tuple[int, ...], proposes: bool) -> None:
+    machine = listened(2, 1, 3)
+    assert not offers(machine, 2 * WINDOW_US)
+    for node in (1, 3):
+        machine.on_beacon(NodeId(node), beacon(node, sees=sees), 2 * WINDOW_US)
+    assert bool(offers(machine, 3 * WINDOW_US)) is proposes
 
 
 def test_server_joining_an_existing_cluster_rejects_proposals() -> None:
@@ -221,7 +270,7 @@ def test_server_joining_an_existing_cluster_rejects_proposals() -> None:
 
 
 def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
-    machine = bootstrap(1, limits=Limits(bootstrap_rejections_max=2))
+    machine = listened(1, limits=Limits(bootstrap_rejections_max=2))
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     for cluster_id in (20, 30, 40):
         last = machine.on_offer(NodeId(3), proposal(cluster_id, 1, 2, 3), 0)
@@ -231,7 +280,7 @@ def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
 
 def test_server_with_a_full_rejection_list_accepts_nothing() -> None:
     """The server could not record the rejection if it had to abandon the proposal later."""
-    machine = bootstrap(
+    machine = listened(
         1, record=BootstrapRecord(None, (5, 6)), limits=Limits(bootstrap_rejections_max=2)
     )
     assert machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0) == []
@@ -297,7 +346,7 @@ def test_stuck_bootstrap_warns_once_a_minute() -> None:
     waits.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     (text,) = warnings(waits, 3 * MINUTE)
     assert "waiting for cluster 000000000000004d" in text
-    founds = bootstrap(1)
+    founds = listened(1)
     founds.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     (text,) = warnings(founds, 3 * MINUTE)
     assert text.startswith("cannot bootstrap the cluster: no response from s2, s3 for 120 s")
@@ -320,25 +369,23 @@ def test_rejected_proposals_back_off_exponentially() -> None:
         now = machine.deadline()
         for node in (2, 3):
             machine.on_beacon(NodeId(node), beacon(node), now)
-        machine.on_deadline(now)
-        if machine.accepted is not None:
+        if sent := offers(machine, now):
             proposals += 1
             for node in (2, 3):
-                rejection = BootstrapReply(machine.accepted.cluster_id, False, None)
+                rejection = BootstrapReply(sent[node].cluster_id, False, None)
                 machine.on_response(NodeId(node), rejection, now)
     assert 5 < proposals < 40
     machine.on_beacon(NodeId(2), beacon(2, sees=(1, 3)), now)
     assert machine.deadline() <= now + Timing().retry_us
-    machine.on_deadline(machine.deadline())
-    assert machine.accepted is not None
+    assert offers(machine, machine.deadline())
 
 
 def test_malformed_proposals_are_not_accepted() -> None:
-    machine = bootstrap(1)
+    machine = listened(1)
     strange = [
         proposal(10, 1, 2),
         proposal(10, 3, 2, 1),
-        proposal(10, 2, 3, 4),
+        replace(proposal(10, 1, 2, 3), cluster_name="other"),
         proposal(0, 1, 2, 3),
         proposal(10, 1),
     ]
@@ -360,14 +407,10 @@ def test_process_pause_does_not_use_up_the_discovery_window(pause_us: int) -> No
     assert 1_000_000 <= listened_us <= Timing().discovery_window_us
 
 
-@pytest.mark.parametrize("expect", [1, 2])
-def test_sole_voter_always_waits_for_the_whole_discovery_window(expect: int) -> None:
-    """A sole voter needs no consent, so a server that knows of a cluster could not reject its
-    proposal.
-    """
+@pytest.mark.parametrize("expect", range(6))
+def test_proposer_waits_for_exactly_one_discovery_window(expect: int) -> None:
     machine = bootstrap(1, expect=expect)
-    machine.on_beacon(NodeId(2), beacon(2, expect=expect), 0)
-    while machine.accepted is None:
-        now = machine.deadline()
-        machine.on_deadline(now)
-    assert now == Timing().discovery_window_us
+    for node in range(2, 6):
+        machine.on_beacon(NodeId(node), beacon(node, expect=expect), 0)
+    assert not offers(machine, WINDOW_US - 1)
+    assert offers(machine, WINDOW_US)

@@ -2,8 +2,8 @@
 
 One to seven uninitialized servers start in any order, some of them late. Their messages are lost,
 duplicated and reordered. They crash during and after writes, proposers more often than others, and
-some start out partitioned. `BootstrapHarness` continuously asserts that every new cluster has a
-durable majority of its voters, that no two clusters share an acceptor, that no server accepts a
+some start out partitioned. `BootstrapHarness` continuously asserts that every new cluster has the
+consent of all its founders, that no two clusters share an acceptor, that no server accepts a
 proposal that it has rejected, and that no server changes clusters.
 """
 
@@ -19,9 +19,8 @@ from attrs import evolve
 from bootstrap_harness import MS, BootstrapHarness, Conditions
 from sweeps import sweep
 
-import distinv.core.bootstrap as bootstrap_module
 from distinv.core.bootstrap import Bootstrap, ProposalChosen, SendResponse, odd_voters
-from distinv.core.quorum import VoterSets, is_quorum
+from distinv.core.quorum import is_quorum
 from distinv.entry import NodeId, VoterSet
 from distinv.storage.api import BootstrapRecord
 from distinv.wire.messages import BootstrapReply
@@ -131,6 +130,15 @@ def test_one_cluster_forms_if_the_expected_server_count_is_correct(block: int) -
         assert len(cluster.ids) == odd_voters(len(harness.servers), 5), f"seed {seed}"
 
 
+@pytest.mark.parametrize("block", sweep(range(24), default=1))
+def test_fewer_than_twice_the_expected_servers_never_form_two_clusters(block: int) -> None:
+    for seed in range(block * 50, block * 50 + 50):
+        conditions = generate_rivals(seed) if seed % 2 else generate(seed, "some")
+        count = len(conditions.expect)
+        conditions = evolve(conditions, expect=(count // 2 + 1,) * count)
+        assert len(settled(run_with_faults(seed, conditions)).bootstrapped) == 1, f"seed {seed}"
+
+
 @pytest.mark.parametrize("expect", sweep(["none", "some"], default=1))
 def test_every_server_joins_a_cluster_if_the_expected_count_is_too_low(expect: str) -> None:
     """Partitioned servers may form separate clusters, but each cluster must be valid."""
@@ -203,23 +211,24 @@ def forgets_rejections(bootstrap: Bootstrap) -> BootstrapRecord:
     return BootstrapRecord(bootstrap.accepted, ())
 
 
-def gives_up_early(sets: VoterSets, denied: list[NodeId]) -> bool:
-    """Injected bug: abandon a proposal after a single rejection."""
-    return not denied
+def content_with_majority(bootstrap: Bootstrap) -> list[Any]:
+    """Injected bug: start the cluster once a majority of its voters has accepted."""
+    accepted = bootstrap.accepted if bootstrap._accepted_durable else None
+    enough = accepted and is_quorum([accepted.ids], [*bootstrap._agreed, bootstrap._self_id])
+    return [ProposalChosen(accepted)] if accepted and enough else []
 
 
 def counts_at_once(bootstrap: Bootstrap) -> list[Any]:
     """Injected bug: count the server's own acceptance before it is durable."""
     accepted = bootstrap.accepted
-    enough = accepted and is_quorum([accepted.ids], [*bootstrap._agreed, bootstrap._self_id])
-    return [ProposalChosen(accepted)] if accepted and enough else []
+    return [ProposalChosen(accepted)] if accepted and not bootstrap._awaited() else []
 
 
 BROKEN: dict[str, tuple[object, str, object]] = {
     "two acceptances": (Bootstrap, "on_offer", two_acceptances),
     "rejections forgotten": (Bootstrap, "record", forgets_rejections),
-    "abandoned too early": (bootstrap_module, "can_win", gives_up_early),
-    "counted before it is durable": (Bootstrap, "_check_majority", counts_at_once),
+    "a majority is enough": (Bootstrap, "_check_chosen", content_with_majority),
+    "counted before it is durable": (Bootstrap, "_check_chosen", counts_at_once),
 }
 
 

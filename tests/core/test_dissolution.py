@@ -11,7 +11,7 @@ from test_reconfiguration import QUICK, running_cluster
 
 from distinv.config import Limits, Timing
 from distinv.core import events
-from distinv.core.bootstrap import Bootstrap
+from distinv.core.bootstrap import Bootstrap, SendOffer
 from distinv.core.dissolution import may_dissolve, successor_cluster
 from distinv.entry import (
     KIND_SINCE,
@@ -307,9 +307,8 @@ def test_server_stops_waiting_for_a_dissolved_cluster() -> None:
     assert bootstrap.cluster_id == 0
     assert bootstrap.on_dissolved(HIGHER, 0) == []
     heard(bootstrap, 0)
-    for now in range(0, 5_000 * MS, 50 * MS):
-        bootstrap.on_deadline(now)
-    assert bootstrap.accepted is not None
+    actions = [each for now in range(0, 5_000 * MS, 50 * MS) for each in bootstrap.on_deadline(now)]
+    assert any(isinstance(each, SendOffer) for each in actions)
 
 
 def test_server_abandons_a_proposal_if_that_cluster_has_dissolved() -> None:

@@ -52,6 +52,9 @@ class FaultBudget:
         sets = self.sets()
         if not sets or not server.disk.last_index:
             return False
+        others = [each.disk for each in self._servers if each is not server]
+        if not any(disk.last_index and not disk.rotten for disk in others):
+            return False  # Only this server knows that the bootstrap has succeeded.
         votes = any(server.node_id in voters for voters in sets)
         if not votes and any(_count_in(voters, self._removed) for voters in sets):
             return False  # This learner is about to replace a removed voter.

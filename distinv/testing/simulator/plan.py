@@ -143,6 +143,8 @@ class Plan:
     """Number of the server that has only the built-in plugins, or -1 for none."""
     connected: str = CONNECTED[0]
     """The processes that talk over connections, as with TCP: "none", "clients" or "all"."""
+    expected: int = 0
+    """The `expect` setting of all servers, or 0 for a value that leaves no surplus servers."""
 
     @property
     def timeout_factor(self) -> int:
@@ -172,9 +174,11 @@ class Plan:
     def expect(self, number: int) -> int:
         """Return how many servers this server must discover before it creates a cluster.
 
-        An initial server waits for all initial servers, so only one cluster can form. A late server
-        is given a threshold that it cannot reach, so it can only join the existing cluster.
+        By default, an initial server waits for all initial servers. A late server is given a
+        threshold that it cannot reach, so it can only join the existing cluster.
         """
+        if self.expected:
+            return min(self.expected, self.servers)
         alone = self.born or not self.late or number in self.late
         return self.servers if alone else self.servers - len(self.late)
 
@@ -244,6 +248,7 @@ def _text(value: object) -> str:
 
 BOUNDS: dict[str, tuple[float, float]] = {
     "servers": (1, SERVERS_MAX),
+    "expected": (0, SERVERS_MAX),
     "clients": (1, 16),
     "loss": (0.0, 1.0),
     "duplicate": (0.0, 1.0),
@@ -346,6 +351,9 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
     plan = evolve(plan, faults=tuple(faults), archiving=Random(f"archive {seed}").random() < 0.3)
     plan = _with_plugins(Random(f"plugins {seed}"), plan)
     plan = evolve(plan, connected=Random(f"connected {seed}").choices(CONNECTED, (6, 1, 1))[0])
+    if not born and 2 * len(late) < servers and Random(f"surplus {seed}").random() < 0.7:
+        # This is the lowest value with which no fault may lead to a second cluster.
+        plan = evolve(plan, expected=servers // 2 + 1)
     if random.random() < 0.03:  # These runs are rare because each costs as much as five others.
         plan = plan.with_slow_disks(random.choice((SLOW_SYNC_US, 400 * MS, 1_000 * MS)))
     return plan

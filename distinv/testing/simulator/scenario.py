@@ -95,6 +95,7 @@ class Schedule:
             servers=self.servers,
             late=self.late,
             born=True,
+            expected=0,
             election=random.choice(ELECTIONS),
             loss=min(plan.loss, 0.1),
             slow_disk=-1,

@@ -684,4 +684,22 @@ def switch_during_upgrade(stage: Scenario) -> Script:
     yield Heal(tuple(stage.servers))
 
 
+@_schedule(
+    "surplus-servers",
+    servers=7,
+    late=(4, 5, 6),
+    settings=("born=False", "expected=3", "loss=0", "delay_us=5000"),
+)
+def surplus_servers(stage: Scenario) -> Script:
+    """Four new servers expect three, and three more start together while clients are writing.
+
+    Either group is large enough for a cluster of its own, but all must end up in the same one.
+    """
+    yield stage.sleep(stage.random.randrange(1_000 * MS))
+    for server in stage.servers[4:]:
+        stage.run.start(server)
+    yield stage.eventually("all servers have joined", lambda: all(s.applied for s in stage.servers))
+    yield Heal(tuple(stage.servers))
+
+
 deprecated_aliases(__name__, {"HONEST_US": "CLOCK_ERROR_MAX_US"})
