@@ -149,7 +149,8 @@ class Finder:
         named = message.cluster_name == self._cluster_name
         if not named or message.cluster_id != self._endpoint.cluster_id:
             return
-        if message.cluster_id and not self._is_bound():
+        if message.cluster_id:
+            self.problems.other_history = None
             self._endpoint.cluster_id = 0
             self._forget_cluster(now)
 

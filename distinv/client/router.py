@@ -47,7 +47,7 @@ class Requests(Protocol):
     def forget_cluster(self) -> None:
         """Discard all state about the cluster, because the client is switching to another cluster.
 
-        A client switches only if it has no session and has seen no data (see `bound`).
+        A client switches only if it is not `bound`, or if its cluster has dissolved.
         """
         ...
 

@@ -34,6 +34,7 @@ from distinv.client.stream import CommandStream, PendingCommand
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram, DistinvError, HistoryMismatch, Overloaded
+from distinv.inventory.protocol.outcomes import had_no_effect
 from distinv.transport.api import Address
 from distinv.wire.bundles import encode_bundled
 from distinv.wire.codec import decode_untrusted, encode
@@ -100,6 +101,8 @@ class ClientSession:
         self._calls_max = limits.pending_commands + limits.pending_reads
         self._calls = OpenCalls()
         self._history = HistoryCheck(endpoint, timing)
+        self._has_results = False
+        """Whether a caller may hold a receipt or a cursor that no other cluster could honor."""
         self._checking = False
         """Whether calls are waiting for the history check of the current server."""
         self._router = Router(
@@ -436,6 +439,8 @@ class ClientSession:
 
     def forget_cluster(self) -> None:
         self._history.forget()
+        if self._stream.session:
+            self._stream.restart_session()
 
     def link_lost(self, server: NodeId) -> None:
         self._polls.resend(server)
@@ -576,7 +581,7 @@ class ClientSession:
                     # shared log still lists the original cluster's servers, and the client might
                     # otherwise switch to one of them because it is nearer.
                     self._history.saw(incoming.peer, message.mark, checked=False)
-            elif isinstance(message, ClusterDissolved):
+            elif isinstance(message, ClusterDissolved) and not self._has_results:
                 self._router.on_dissolved(message, now)
             return
         if not incoming.fresh or incoming.foreign:
@@ -589,6 +594,7 @@ class ClientSession:
     def _on_reply(self, server: Server, message: Reply, now: int) -> None:
         if message.mark:
             self._history.saw(server.node, message.mark, checked=True)
+        self._has_results = self._has_results or not had_no_effect(message.result)
         self._stream.reply(message, now)
         if self._router.leaderless:
             self._router.on_serving(now)
@@ -599,6 +605,7 @@ class ClientSession:
 
     def _on_answer(self, server: Server, message: Answer, now: int) -> None:
         self._history.saw(server.node, message.mark, checked=False)
+        self._has_results = self._has_results or self._history.has_data
         self._reads.answer(message)
 
     def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:

@@ -439,6 +439,13 @@ class CommandStream:
 
     # --- Session expiry -----------------------------------------------------------------------
 
+    def restart_session(self) -> None:
+        """Queue all commands for a new session, because their cluster has accepted none."""
+        for command in [*self._window.values()]:
+            command.unresolved_attempts = 0
+            self._leave_expired(command)
+        self._end_draining()
+
     def _drain(self) -> None:
         """Remove the unsent commands from an expired session, because they would never get a
         reply.

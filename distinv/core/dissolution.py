@@ -1,11 +1,11 @@
 """Dissolving an unused cluster when it discovers another cluster with the same name.
 
-Clusters are never merged. A cluster that holds a client command always survives. If both clusters
+Clusters are never merged. A cluster that has accepted a command always survives. If both clusters
 are unused, the cluster with the higher id dissolves.
 
 To dissolve a cluster, the leader appends a final entry. Until it is committed, a new leader may
 truncate it like any other entry. Once it is committed, every later leader has it and appends no
-command after it, so no acknowledged command is lost.
+command after it, so no accepted command is lost.
 
 A follower leaves the cluster when it has applied the final entry. The leader also waits until it
 has told all reachable followers that the entry is committed. When a server leaves, the runtime
@@ -37,7 +37,7 @@ def on_other_cluster(node: Replica, event: OtherClusterFound) -> None:
 
 
 def may_dissolve(node: Sequencer) -> bool:
-    """Return whether this server leads an idle cluster that holds no client commands."""
+    """Return whether this server leads an idle cluster that holds no client data."""
     role = node.role
     return (
         isinstance(role, Leader)
@@ -46,7 +46,7 @@ def may_dissolve(node: Sequencer) -> bool:
         and node.log.dissolved is None
         and not role.queued
         and not role.transferring
-        and node.commit == node.log.last_index
+        and node.applied == node.log.last_index
     )
 
 

@@ -33,8 +33,6 @@ class Log:
         self, entries: Iterable[Entry], *, cache_bytes: int, base: BaseRecord | None = None
     ) -> None:
         self._cache_bytes = cache_bytes
-        self.held_commands = False
-        """Whether this log has ever held a client command, however briefly."""
         self._begin(base)
         for entry in entries:
             self.append(entry)
@@ -200,9 +198,7 @@ class Log:
         self._positions.append(self.last)
         self._bodies[entry.index] = entry
         self._body_bytes += len(entry.payload)
-        if entry.kind == EntryKind.COMMANDS:
-            self.held_commands = True
-        elif entry.kind == EntryKind.VOTERS:
+        if entry.kind == EntryKind.VOTERS:
             self.voter_indexes = (*self.voter_indexes, entry.index)
         elif entry.kind == EntryKind.DISSOLVED and self.dissolved is None:
             self.dissolved = entry

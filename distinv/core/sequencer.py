@@ -242,11 +242,11 @@ class Sequencer(ABC):
 
     @property
     def has_client_data(self) -> bool:
-        """Whether this cluster may hold client commands. Once true, it stays true."""
-        return self._has_client_data or self.log.held_commands
+        """Whether the applied state may hold client data. Once true, it stays true."""
+        return self._has_client_data
 
     def mark_used(self) -> None:
-        """Record that a snapshot contained client data."""
+        """Record that an applied entry or a snapshot contained client data."""
         self._has_client_data = True
 
     @property

@@ -111,6 +111,8 @@ class Applier:
             control.admin.on_applied()
         self.waiting = index < self.commit
         self.defer_until = 0 if self.waiting else now + context.timing.heartbeat_us
+        if not context.node.has_client_data and machine.has_client_data:
+            context.node.mark_used()
         context.step(events.EntryApplied(index), now)
         if self._watchers.waiting:
             self._watchers.on_applied()

@@ -55,7 +55,7 @@ class Machine(Protocol):
     def session_count(self) -> int: ...
     @property
     def has_client_data(self) -> bool:
-        """Whether the state contains any client command or session."""
+        """Whether the state contains anything that a dissolution must not discard."""
         ...
 
     @property

@@ -46,4 +46,5 @@ class Since:
     UNIQUE_SESSIONS = 3
     UNITS = 3  # The rules for changing an item's unit.
     LIMIT_CHANGES = 4
+    REJECTIONS_DISCARDABLE = 4  # A cluster with only sessions and rejections may dissolve.
     ROW_CHECKSUMS = 4

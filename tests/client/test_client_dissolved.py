@@ -31,7 +31,7 @@ def test_client_without_a_session_leaves_a_dissolved_cluster_immediately() -> No
     assert world.now - began < world.timing.suspect_ceiling_us, "it must not wait for a timeout"
 
 
-def test_client_with_a_session_ignores_a_cluster_dissolved_message() -> None:
+def test_client_with_a_receipt_ignores_a_cluster_dissolved_message() -> None:
     """A cluster that holds the client's commands cannot have dissolved."""
     world = World(2)
     world.answer(world.submit(b"0"))

@@ -16,7 +16,7 @@ from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.core.sequencer import Startup
 from distinv.election.api import ElectionContext
-from distinv.entry import Ballot, Entry, NodeId
+from distinv.entry import Ballot, Entry, EntryKind, NodeId
 from distinv.storage.api import Record
 from distinv.storage.memory import MemoryStorage
 from distinv.wire.batch import LogCommand
@@ -222,6 +222,8 @@ class Server:
         entry = self.node.log.body(index) or self.storage.read(index, index, 1)[0]
         self.cluster.checker.on_applied(self, entry)
         self.applied = index
+        if entry.kind == EntryKind.COMMANDS:
+            self.node.mark_used()
         self.step(events.EntryApplied(index))
 
     # --- the store ----------------------------------------------------------------------------

@@ -103,26 +103,18 @@ def test_client_command_prevents_dissolution() -> None:
     assert cluster.numbers() == [1]
 
 
-def test_server_that_ever_stored_a_command_does_not_dissolve_its_cluster() -> None:
-    """A server that has reported client data must keep reporting it, because another cluster may
-    have dissolved as a result.
-    """
+def test_committed_command_prevents_dissolution_before_it_is_applied() -> None:
     cluster, leader = settled()
-    cluster.isolate(1)
+    verdicts = []
+
+    def note(_: Server) -> None:
+        if leader.node.applied < leader.node.commit:
+            verdicts.append(may_dissolve(leader.node))
+
+    cluster.on_step = note
     leader.submit(1)
-    cluster.elect(2)
-    cluster.heal()
     cluster.settle()
-    assert cluster.numbers() == []
-    assert [server.node.has_client_data for server in cluster.servers.values()] == [
-        True,
-        False,
-        False,
-    ]
-    leader = cluster.elect(1)
-    meet(leader)
-    assert not may_dissolve(leader.node)
-    assert EntryKind.DISSOLVED not in kinds(leader)
+    assert set(verdicts) == {False}
 
 
 def test_transfer_or_voter_change_in_progress_prevents_dissolution() -> None:

@@ -101,4 +101,4 @@ def test_leader_appends_a_noop_only_if_no_entry_is_pending() -> None:
     assert appended(leader, events.AppendNoop()) == []
     cluster.settle()
     assert (entry.kind, cluster.committed[-1]) == (EntryKind.NOOP, entry)
-    assert not leader.node.log.held_commands, "an unused cluster can still dissolve"
+    assert not leader.node.has_client_data, "an unused cluster can still dissolve"

@@ -1,10 +1,10 @@
-"""`has_client_data` counts sessions and commands, but not the cluster's own entries."""
+"""`has_client_data` counts accepted commands, and below protocol 4 also sessions and rejections."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-from distinv.api.calls import put_item
+from distinv.api.calls import put_item, ship
 from distinv.entry import (
     Ballot,
     EntryKind,
@@ -16,7 +16,13 @@ from distinv.entry import (
     make_entry,
 )
 from distinv.inventory.apply.machine import StateMachine
-from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
+from distinv.wire.batch import (
+    ClusterSettings,
+    OpenCommand,
+    SessionCommand,
+    encode_batch,
+    session_id,
+)
 
 VOTERS = encode_voters(VoterSet("shop", 77, (Voter(1, "s1"),)))
 
@@ -34,7 +40,7 @@ def test_has_client_data_ignores_internal_log_entries() -> None:
     assert (machine.position.index, machine.seq, machine.session_count) == (3, 0, 0)
 
 
-def test_has_client_data_is_true_once_a_session_is_opened() -> None:
+def test_has_client_data_counts_a_session_below_protocol_4() -> None:
     machine = StateMachine()
     apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(5, "till")]))
     assert machine.has_client_data
@@ -52,3 +58,18 @@ def test_has_client_data_stays_true_after_a_restart(tmp_path: Path) -> None:
     again = StateMachine(path)
     assert again.has_client_data
     again.close()
+
+
+def test_has_client_data_ignores_sessions_and_rejected_commands(tmp_path: Path) -> None:
+    path = str(tmp_path / "store.sqlite3")
+    machine = StateMachine(path)
+    apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(5, "till"), ClusterSettings(4)]))
+    steps = [(ship({"MUG": 1}), False), (put_item("MUG"), True), (ship({"MUG": 1}), True)]
+    for number, (call, has_data) in enumerate(steps, 1):
+        command = SessionCommand(session_id(1, 0), number, number, call.encode())
+        apply(machine, EntryKind.COMMANDS, encode_batch([command]))
+        assert (machine.seq, machine.has_client_data) == (number, has_data)
+        machine.close()
+        machine = StateMachine(path)
+        assert machine.has_client_data is has_data
+    machine.close()

@@ -14,6 +14,7 @@ from cluster_kit import DEADLINE_S, both_loops, eventually, with_timing
 
 from distinv import Cluster, Config, InventoryClient
 from distinv.core.bootstrap import odd_voters
+from distinv.errors import HistoryMismatch, UnknownItem
 from distinv.testing.cluster import PORT, CutNetwork, MemoryCluster, quick
 from distinv.transport.api import Address
 
@@ -139,6 +140,27 @@ async def test_empty_cluster_dissolves_and_joins_the_cluster_that_has_data(
         assert await inventory.available("MUG") == 2
     kept = tmp_path / "2-1" / f"dissolved-{goes:016x}"
     assert (kept / "store.sqlite3").exists() is (storage == "journal")
+
+
+async def test_cluster_that_only_rejected_commands_dissolves(tmp_path: Path) -> None:
+    """The till follows the servers. The reader cannot, because a watch would skip changes."""
+    split = SplitNetwork(tmp_path)
+    async with two_clusters(split) as (north, south):
+        async with split.client() as inventory:
+            await inventory.put_item("MUG")
+            await inventory.receive({"MUG": 3})
+        stays = cluster_of(north[0])
+        split.separate(*NORTH)
+        async with split.client(servers=SOUTH) as till, split.client(servers=SOUTH) as reader:
+            with pytest.raises(UnknownItem):
+                await till.ship({"MUG": 1})
+            await reader.digest()
+            split.let_meet()
+            await eventually(lambda: are_one([*north, *south], stays))
+            await till.ship({"MUG": 1})
+            assert await till.available("MUG") == 2
+            with pytest.raises(HistoryMismatch):
+                await reader.digest(timeout=3)
 
 
 async def test_cluster_with_the_lower_id_survives_if_both_clusters_are_empty(

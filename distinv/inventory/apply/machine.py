@@ -41,6 +41,7 @@ from distinv.inventory.state.reading import Reader
 from distinv.model import Digest
 from distinv.wire.batch import NO_PLUGINS
 from distinv.wire.shared_limits import LimitUse
+from distinv.wire.versions import Since
 
 __all__ = ["Applied", "StateMachine"]
 
@@ -129,10 +130,19 @@ class StateMachine(EntryApplier):
 
     @property
     def has_client_data(self) -> bool:
-        """Whether the state contains any command, session, or change by an operator."""
+        """Whether the state contains an accepted command, or a change by an operator."""
         settings = self.revoked or self.dropped_keys or self.chosen_limits
         administered = bool(settings) or self.plugins != NO_PLUGINS
-        return self.seq > 0 or len(self._sessions) > 0 or administered
+        if self.cluster_settings.protocol < Since.REJECTIONS_DISCARDABLE:
+            # Older members would refuse to leave a dissolved cluster that has a session or a seq.
+            return self.seq > 0 or len(self._sessions) > 0 or administered
+        ledger = self._tables.ledger
+        if administered or self.skips or ledger.new or ledger.horizon.seq:
+            return True
+        try:
+            return self.seq > 0 and ledger.reader.last_record(self.seq) is not None
+        except (StoreDamaged, *SQLITE_ERRORS):
+            return True  # A ledger that cannot be read must not pass for an empty one.
 
     # --- reading ------------------------------------------------------------------------------
 

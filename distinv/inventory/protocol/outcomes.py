@@ -269,6 +269,14 @@ def decode_recorded(data: bytes) -> Recorded:
     return outcome
 
 
+def had_no_effect(data: bytes) -> bool:
+    """Return whether a server's reply is known to be a rejection or a cancellation."""
+    try:
+        return isinstance(decode_outcome(data), TextRejection | Cancelled)
+    except InvalidRequest:
+        return False
+
+
 def decode_outcome(
     data: bytes, add_message: Callable[[CodedRejection], TextRejection] | None = None
 ) -> Outcome:
