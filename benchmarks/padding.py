@@ -7,7 +7,6 @@ no real orders, so the store serves for measuring new orders but does not pass `
 
 from __future__ import annotations
 
-import sqlite3
 import zlib
 from collections.abc import Iterator
 from contextlib import closing
@@ -17,7 +16,8 @@ from random import Random
 import msgspec
 
 from distinv import Limits
-from distinv.inventory.database.schema import read_state
+from distinv.inventory.database.schema import open_second, read_state
+from distinv.inventory.database.scrub import renew_checksums
 from distinv.inventory.state.ledger_index import (
     FIRST_TIER_BITS,
     SHARDS,
@@ -34,18 +34,24 @@ _encode = msgspec.msgpack.encode
 
 def pad(path: Path, orders: int) -> None:
     """Add a history of this many orders to a store that has not applied any command yet."""
-    with closing(sqlite3.connect(path, isolation_level=None)) as database:
+    with closing(open_second(str(path))) as database:
         database.executescript("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; BEGIN")
         state = read_state(database)
         database.executemany(
-            "INSERT INTO ledger_blocks VALUES (?, ?)", _blocks(orders, state.time_us)
+            "INSERT INTO ledger_blocks (seq, body) VALUES (?, ?)", _blocks(orders, state.time_us)
         )
-        database.executemany("INSERT INTO reference_index VALUES (?, ?, ?)", _runs(orders))
-        database.executemany("INSERT INTO key_index VALUES (?, ?)", _buckets(orders))
+        database.executemany(
+            "INSERT INTO reference_index (shard, last, entries) VALUES (?, ?, ?)", _runs(orders)
+        )
+        database.executemany(
+            "INSERT INTO key_index (bucket, entries) VALUES (?, ?)", _buckets(orders)
+        )
         step = orders // _LIMITS.index_step_rows, orders, b"", b""
-        database.execute("INSERT INTO index_steps VALUES (?, ?, ?, ?)", step)
+        database.execute(
+            "INSERT INTO index_steps (step, seq, keys, refs) VALUES (?, ?, ?, ?)", step
+        )
         state = msgspec.structs.replace(state, seq=orders)
-        database.execute("REPLACE INTO state VALUES (1, ?)", (_encode(state),))
+        renew_checksums(database, state)
         database.execute("COMMIT")
 
 

@@ -19,7 +19,6 @@ from pathlib import Path
 from time import sleep, time_ns
 from typing import Any
 
-import msgspec
 from attrs import frozen
 from msgspec.structs import replace
 
@@ -39,9 +38,11 @@ from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.inventory.database.file_checksum import verify_checksum, write_checksum
 from distinv.inventory.database.schema import (
     EMPTY_STATE,
+    Database,
     StoreState,
     open_second,
     read_state,
+    write_state,
 )
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.commands import Archive, Metadata
@@ -171,10 +172,10 @@ def _resume(path: Path, before: int | datetime) -> Record:
         state = EMPTY_STATE
     if state.archived_before is None:
         raise ConfigError(taken.format("is not an archive"))
+    check_file(path, path, "no history was removed")
     last = _last_before(path, before)
     if last is None or last.seq + 1 != state.archived_before:
         raise ConfigError(taken.format("holds another part of the history"))
-    check_file(path, path, "no history was removed")
     sync_file(path)
     sync_directory(path.absolute().parent)
     return last
@@ -192,7 +193,7 @@ def _check_age(last: Record, state: StoreState) -> None:
 def _last_before(path: Path, before: int | datetime) -> Record | None:
     """Return the last command before a seq or time, unless it was archived earlier."""
 
-    def find(database: sqlite3.Connection) -> Record | None:
+    def find(database: Database) -> Record | None:
         state, ledger = read_state(database), LedgerReader(database)
         if isinstance(before, datetime):
             end = ledger.first_seq_at(time_us_of(before), state.seq)
@@ -215,7 +216,7 @@ def _mark_as_archive(copy: Path, before: int) -> None:
     try:
         with closing(open_second(str(copy))) as database:
             state = replace(read_state(database), archived_before=before)
-            database.execute("REPLACE INTO state VALUES (1, ?)", (msgspec.msgpack.encode(state),))
+            write_state(database, state)
             database.execute("PRAGMA journal_mode = DELETE")  # The data must not stay in a log.
     except sqlite3.Error as error:
         raise StorageError(f"the archive cannot be written: {error}") from error
@@ -233,7 +234,7 @@ def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:
     Raises ConfigError, InvalidRequest or StorageError.
     """
 
-    def read(database: sqlite3.Connection) -> Page[LedgerEntry]:
+    def read(database: Database) -> Page[LedgerEntry]:
         state = read_state(database)
         tables = Tables(database, LIMITS, state)
         seq = state.seq if state.archived_before is None else state.archived_before - 1

@@ -21,12 +21,17 @@ from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
 from distinv.errors import ConfigError, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.check import untrusted_problems
+from distinv.inventory.database.check import problems
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import NewerSchema, StoreState, check_copy, read_state
+from distinv.inventory.database.schema import (
+    Database,
+    NewerSchema,
+    StoreState,
+    check_copy,
+    read_state,
+)
 from distinv.inventory.database.snapshot import write_snapshot
-from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.digest import stock_digest
 from distinv.runtime.archive import is_unfinished
 from distinv.runtime.rewind import Dropped, check_until, rewind
@@ -232,7 +237,7 @@ def copy_for_cluster(
 def check_file(path: Path, origin: Path, outcome: str) -> None:
     """Run every check on `path`, which is `origin` or a copy of it. Raises StorageError."""
 
-    def check(database: sqlite3.Connection) -> str | None:
+    def check(database: Database) -> str | None:
         report("checking the file")
         try:
             check_copy(database, str(origin))
@@ -246,10 +251,10 @@ def check_file(path: Path, origin: Path, outcome: str) -> None:
         raise StoreDamaged(f"{origin} is damaged and {outcome} ({problem}). {DAMAGE_ADVICE}")
 
 
-def first_problem(database: sqlite3.Connection) -> str | None:
+def first_problem(database: Database) -> str | None:
     """Describe the first inconsistency in a store that has passed `check_copy`, if there is one."""
     try:
-        return next(untrusted_problems(database, read_state(database), LIMITS), None)
+        return next(problems(database), None)
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         return str(error)
 
@@ -289,7 +294,7 @@ def keep_owner(old: Path, made: Path) -> None:
 
 
 def state_of(store: Path) -> StoreState:
-    def read(database: sqlite3.Connection) -> StoreState:
+    def read(database: Database) -> StoreState:
         report("checking the file")
         check_copy(database, str(store))
         return read_state(database)
@@ -305,7 +310,7 @@ def summarize(store: Path) -> BackupInfo:
     return BackupInfo(name, state.seq, state.time_us, state.position, digest, store)
 
 
-def read_with(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
+def read_with(store: Path, read: Callable[[Database], T]) -> T:
     """Call `read` with a connection to the store. Raises StorageError."""
     try:
         return read_store(store, read)

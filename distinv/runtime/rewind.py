@@ -26,9 +26,18 @@ from distinv._util.times import (
 from distinv.api.arguments import time_us_of
 from distinv.entry import EntryKind, make_entry
 from distinv.errors import ConfigError, StorageError
-from distinv.inventory.database.check import sum_of_rows
 from distinv.inventory.database.replay import Replay, tracked_records
-from distinv.inventory.database.schema import StoreState, open_second, read_state
+from distinv.inventory.database.schema import (
+    Database,
+    StoreState,
+    open_second,
+    read_state,
+)
+from distinv.inventory.database.scrub import (
+    drop_checksums,
+    renew_checksums,
+    sum_of_rows,
+)
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import CountRow, LocationRow, ReservationRow
 from distinv.inventory.protocol.rules import LIMITS
@@ -115,7 +124,7 @@ def rewind(store: Path, until: int | datetime) -> Dropped:
     return dropped
 
 
-def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
+def _rewind(database: Database, until: int | datetime) -> Dropped:
     old = read_state(database)
     seq, number, time_us = _last_kept(database, until, old.horizon)
     reservation = max(_last_id(database, "reservations"), old.horizon.last_reservation)
@@ -137,6 +146,8 @@ def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
         hash=position.hash,
         time_us=time_us,
         seq=seq,
+        open_rows=None,
+        last_row=None,
         keys_recorded_from=min(old.keys_recorded_from, seq + 1),
         keys_forgotten_to=min(keys_forgotten_to(database, old), seq),
         skips=(*[each for each in old.skips if each.after_seq < seq], used),
@@ -144,23 +155,22 @@ def _rewind(database: sqlite3.Connection, until: int | datetime) -> Dropped:
         # The earlier time must not revive the keys of archived commands.
         keys_expired_us=max(expired_us, old.horizon.time_us if old.horizon.seq else -1),
     )
+    drop_checksums(database)
     commands = _drop_after(database, state, number)
     _write_replay(database, state)
     _restore_reused_keys(database, state)
     _rebuild_indexes(database, state)
     (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
     state = replace(state, keys=keys, digest_sum=sum_of_rows(database).to_bytes(16, "big"))
-    database.execute("REPLACE INTO state VALUES (1, ?)", (_encode(state),))
+    renew_checksums(database, state)
     return Dropped(commands, old.seq, old.time_us)
 
 
-def _last_id(database: sqlite3.Connection, table: str) -> int:
+def _last_id(database: Database, table: str) -> int:
     return int(database.execute(f"SELECT coalesce(max(id), 0) FROM {table}").fetchone()[0])
 
 
-def _last_kept(
-    database: sqlite3.Connection, until: int | datetime, horizon: Horizon
-) -> tuple[int, int, int]:
+def _last_kept(database: Database, until: int | datetime, horizon: Horizon) -> tuple[int, int, int]:
     """Return the seq, expiry number and time of the last history row before `until`."""
     report("finding the last command to keep")
     seq, time_us = (
@@ -183,7 +193,7 @@ def _last_kept(
     return expiry or command
 
 
-def _drop_after(database: sqlite3.Connection, state: StoreState, number: int) -> int:
+def _drop_after(database: Database, state: StoreState, number: int) -> int:
     """Delete the history after `(state.seq, number)` and the rows that it created.
 
     Return the number of deleted commands.
@@ -204,7 +214,7 @@ def _drop_after(database: sqlite3.Connection, state: StoreState, number: int) ->
         (whole,) = database.execute(select, (seq,)).fetchone()
         if database.execute("SELECT 1 FROM ledger_blocks WHERE seq > ?", (seq,)).fetchone():
             rows = list(LedgerReader(database).rows(whole + 1, seq))
-            database.executemany("INSERT INTO ledger VALUES (?, ?, ?, ?)", rows)
+            database.ledger.put(rows)
         database.execute("DELETE FROM ledger_blocks WHERE seq > ?", (seq,))
         database.execute("DELETE FROM partial_reversals WHERE by_seq > ?", (seq,))
     for table in ("ledger", "ledger_references", "keys"):
@@ -215,7 +225,7 @@ def _drop_after(database: sqlite3.Connection, state: StoreState, number: int) ->
     return commands
 
 
-def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
+def _write_replay(database: Database, state: StoreState) -> None:
     """Replace every row that can still change with the result of replaying the history."""
     replay = Replay.opened(database, state.horizon)
     for _ in replay.read(database, state.seq):
@@ -231,38 +241,36 @@ def _write_replay(database: sqlite3.Connection, state: StoreState) -> None:
             )
     for table in ("items", "locations", "levels", "thresholds"):
         database.execute(f"DELETE FROM {table}")
-    write = database.executemany
-    write("INSERT INTO items VALUES (?, ?, ?, ?, ?, ?, ?)", map(stored_item, replay.items.values()))
-    write(
-        "INSERT INTO locations VALUES (?, ?, ?, ?)",
-        ((name, row.sellable, row.version, stocked[name]) for name, row in locations.items()),
+    database.items.put(map(stored_item, replay.items.values()))
+    database.locations.put(
+        ((name, int(row.sellable), row.version, stocked[name]) for name, row in locations.items()),
     )
-    write(
-        "INSERT INTO levels VALUES (?, ?, ?, ?, ?, ?, ?)",
+    database.levels.put(
         ((*key, *astuple(level)[:5]) for key, level in replay.levels.items()),
     )
-    write(
-        "INSERT INTO thresholds VALUES (?, ?, ?)",
+    database.thresholds.put(
         (
             (sku, point, LOW * (available[sku] <= point) + OUT * (available[sku] <= 0))
             for sku, point in replay.thresholds.items()
         ),
     )
+    if database.summaries is not None:
+        database.execute("DELETE FROM low_items")
+        database.low_items.put([row[:1] for row in database.thresholds.scan() if row[2]])
     if state.indexed_after is not None:
         database.execute("DELETE FROM barcodes")  # The store rebuilds this index as it runs.
         database.execute("DELETE FROM last_counts")
-        write(
-            "INSERT INTO last_counts VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
+        database.last_counts.put(
             ((*key, *count) for key, count in replay.last_counts.items()),
         )
     counts = [(row.id, row.state, encode_row(row)) for row in replay.counts.values()]
-    write("REPLACE INTO counts VALUES (?, ?, ?)", counts)
+    database.counts.put(counts)
     for row in replay.reservations.values():
         body = encode_row(_with_clock(database, row) if state.time_us else row)
-        database.execute("REPLACE INTO reservations VALUES (?, ?, ?)", (row.id, row.state, body))
+        database.reservations.put([(row.id, row.state, body)])
 
 
-def _with_clock(database: sqlite3.Connection, row: ReservationRow) -> ReservationRow:
+def _with_clock(database: Database, row: ReservationRow) -> ReservationRow:
     """Repeat `ReservationTable.start_clock`, which the history does not record."""
     if row.created_us:
         return row
@@ -272,13 +280,13 @@ def _with_clock(database: sqlite3.Connection, row: ReservationRow) -> Reservatio
     return replace(row, created_us=start_us, deadline_us=deadline_us)
 
 
-def _restore_reused_keys(database: sqlite3.Connection, state: StoreState) -> None:
+def _restore_reused_keys(database: Database, state: StoreState) -> None:
     """Put back the rows of expired keys that a dropped command used again, and so replaced."""
     last = state.seq if state.indexed_after is None else state.indexed_after
     first = (state.keys_forgotten_to or 0) + 1
     report("restoring the keys")
     database.executemany(
-        "INSERT OR IGNORE INTO keys VALUES (?, ?, ?, ?)",
+        "INSERT OR IGNORE INTO keys (key, seq, time_us, hash) VALUES (?, ?, ?, ?)",
         (
             (use.key, record.seq, record.time_us, use.hash)
             for record in LedgerReader(database).records(first, last, newest_first=True)
@@ -287,7 +295,7 @@ def _restore_reused_keys(database: sqlite3.Connection, state: StoreState) -> Non
     )
 
 
-def _rebuild_indexes(database: sqlite3.Connection, state: StoreState) -> None:
+def _rebuild_indexes(database: Database, state: StoreState) -> None:
     if state.indexed_after is None:
         return
     for table in ("key_index", "reference_index", "index_steps"):

@@ -13,11 +13,10 @@ from distinv._util.progress import report
 from distinv._util.scratch import remove_abandoned, scratch_dir
 from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, StorageError, StoreDamaged
-from distinv.inventory.database.check import untrusted_problems
+from distinv.inventory.database.check import problems
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import NewerSchema, check_copy, read_state
+from distinv.inventory.database.schema import Database, NewerSchema, check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
-from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
 from distinv.runtime.backlog import Backlog, read_backlog
@@ -99,7 +98,7 @@ def _verified(store: Path) -> Verified:
         return Verified(store, 0, 0, (str(error),))
 
 
-def _compared(store: Path, database: sqlite3.Connection) -> Verified:
+def _compared(store: Path, database: Database) -> Verified:
     found: list[str] = []
     state, rows = None, 0
     try:
@@ -109,8 +108,7 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
         rows = sum(1 for _ in LedgerReader(database).rows())
         # Until its first flush, a new server's store is empty and lacks even the default location.
         blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
-        problems = () if blank else untrusted_problems(database, state, LIMITS)
-        for problem in islice(problems, _PROBLEMS_MAX):
+        for problem in islice(() if blank else problems(database), _PROBLEMS_MAX):
             found.append(problem)  # Append one at a time, because a later row may be unreadable.
     except NewerSchema:
         raise

@@ -10,7 +10,6 @@ import pytest
 
 from distinv.api import query_builders
 from distinv.api.watching import Watch
-from distinv.config import Limits
 from distinv.core.events import ServerState
 from distinv.core.progress import Mode
 from distinv.entry import (
@@ -25,8 +24,7 @@ from distinv.entry import (
 )
 from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.check import untrusted_problems
-from distinv.inventory.database.schema import read_state
+from distinv.inventory.database.check import problems
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.history import Effect
 from distinv.model import Change, Progress
@@ -344,17 +342,24 @@ def test_snapshot_with_non_utf8_schema_is_rejected() -> None:
 )
 def test_ledger_query_detects_a_corrupt_ledger(change: str) -> None:
     """Regression: the query raised AssertionError or DecodeError, or looped forever."""
-    data = forged(sample_store(), lambda database: database.execute(change) and None)
-    machine = StateMachine.from_snapshot(data, head_of(data))
+    machine = damaged_after_installing(change)
     with pytest.raises(StorageError, match="damaged"):
         machine.query(query_builders.ledger(sku="apple", limit=1_000).encode())
+
+
+def damaged_after_installing(change: str) -> StateMachine:
+    data = forged(sample_store(), lambda database: database.execute(change) and None)
+    with pytest.raises(StorageError, match="inconsistent"):
+        StateMachine.from_snapshot(data, head_of(data))
+    machine = StateMachine.from_snapshot(sample_store(), head_of(sample_store()))
+    machine._database.execute(change)
+    return machine
 
 
 def test_reservation_missing_from_its_table_raises_storage_error() -> None:
     """Regression: an AssertionError made the server report corruption as an internal bug."""
     change = "DELETE FROM reservations WHERE state >= 3"
-    data = forged(sample_store(), lambda database: database.execute(change) and None)
-    machine = StateMachine.from_snapshot(data, head_of(data))
+    machine = damaged_after_installing(change)
     with pytest.raises(StorageError, match="reservation 1 is missing"):
         machine.query(query_builders.list_reservations(reference="cart-1").encode())
 
@@ -364,7 +369,7 @@ def test_verify_reports_undecodable_rows(table: str) -> None:
     """Regression: `distinv verify` raised DecodeError."""
     with closing(opened(sample_store())) as database:
         database.execute(f"UPDATE {table} SET body = x'c1'")
-        found = list(untrusted_problems(database, read_state(database), Limits()))
+        found = list(problems(database))
     assert [each for each in found if "cannot be read" in each]
 
 

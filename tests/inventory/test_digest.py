@@ -44,10 +44,8 @@ def test_digest_sums_locations_and_omits_zeros(shop: CheckedStore) -> None:
 def test_digest_handles_sums_beyond_63_bits(store: CheckedStore) -> None:
     store.put_item("A")
     store.put_location("back")
-    store.machine._database.executemany(
-        "INSERT INTO levels VALUES ('A', ?, ?, 0, 0, 1, 0)",
-        [("main", 2**63 - 1), ("back", 2**63 - 1)],
-    )
+    rows = [("A", location, 2**63 - 1, 0, 0, 1, 0) for location in ("main", "back")]
+    store.machine._database.levels.put(rows)
     assert store.digest().value == expected({"A": 2**64 - 2})
     assert store.available("A") == 2**64 - 2
     store.machine.abandon()

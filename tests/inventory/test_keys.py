@@ -15,6 +15,10 @@ from distinv.api import calls
 from distinv.config import Limits
 from distinv.errors import IdempotencyKeyReused, InsufficientStock, TooManyKeys
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.schema import (
+    MEMORY,
+    open_database,
+)
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.inventory.state.key_filter import KeyFilter
 from distinv.model import Line
@@ -183,14 +187,13 @@ def test_retry_gives_same_result_if_key_was_used_before_the_clock_started() -> N
 
 @pytest.fixture
 def key_table():
-    with closing(sqlite3.connect(":memory:")) as database:
-        database.execute("CREATE TABLE keys (key TEXT PRIMARY KEY, seq INTEGER)")
+    with closing(open_database(MEMORY, durable=False)) as database:
         yield database
 
 
 def store_keys(key_table: sqlite3.Connection, first: int, last: int) -> list[str]:
     stored = [(f"stored-{number}", number) for number in range(first, last + 1)]
-    key_table.executemany("INSERT INTO keys VALUES (?, ?)", stored)
+    key_table.executemany("INSERT INTO keys VALUES (?, ?, 0, x'')", stored)
     return [key for key, _ in stored]
 
 

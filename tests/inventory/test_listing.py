@@ -11,7 +11,6 @@ from distinv.api import calls, query_builders
 from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, UnknownItem, UnknownLocation
-from distinv.inventory.state.reading import prefix_end
 from distinv.model import Level, Line
 
 SKUS = ["", "A", "A1", "A2", "B", "a", "Ä", "\ud7ff", "\ue000", "\U0010ffff", "\U0010ffffx"]
@@ -128,18 +127,13 @@ def test_list_levels_rejects_an_unknown_location() -> None:
         store.list_levels(location="nowhere")
 
 
-@pytest.mark.parametrize(
-    ("prefix", "end"),
-    [
-        ("", None),
-        ("a", "b"),
-        ("\ud7ff", "\ue000"),
-        ("\U0010ffff", None),
-        ("a\U0010ffff", "b"),
-    ],
-)
-def test_prefix_end(prefix: str, end: str | None) -> None:
-    assert prefix_end(prefix) == end
+@pytest.mark.parametrize("prefix", ["", "a", "\ud7ff", "\U0010ffff", "a\U0010ffff"])
+def test_prefix_may_end_in_any_character(prefix: str) -> None:
+    skus = ["a", "a\U0010ffffb", "b", "\ud7ffa", "\ue000", "\U0010ffff", "\U0010ffffa"]
+    with InventoryStore() as store:
+        store.execute([calls.put_item(sku) for sku in skus])
+        listed = [item.sku for item in store.list_items(prefix=prefix)]
+    assert listed == [sku for sku in skus if sku.startswith(prefix)]
 
 
 def test_store_reads_accept_client_read_options(shop: CheckedStore) -> None:

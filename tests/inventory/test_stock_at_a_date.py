@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from datetime import datetime, timedelta
@@ -33,7 +32,11 @@ from distinv.api.calls import Call
 from distinv.api.values import receipt_of
 from distinv.config import SECOND, Limits
 from distinv.inventory.database.check import problems
-from distinv.inventory.database.schema import read_state
+from distinv.inventory.database.schema import (
+    open_second,
+    read_state,
+)
+from distinv.inventory.database.scrub import renew_checksums
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
@@ -448,10 +451,11 @@ def test_verify_finds_missing_samples(tmp_path: Path) -> None:
     with Shop(str(tmp_path / "store")) as shop:
         for _ in range(70):
             shop.receive({"A": 1})
-    with closing(sqlite3.connect(tmp_path / "store")) as database:
+    with closing(open_second(str(tmp_path / "store"))) as database:
         database.execute("DELETE FROM reference_index")
         database.execute("UPDATE index_steps SET refs = x''")
-        found = list(problems(database, read_state(database), SMALL))
+        renew_checksums(database, read_state(database))
+        found = list(problems(database, SMALL))
     assert f"seq {next_sampled(32)} is missing from the reference index" in found
 
 

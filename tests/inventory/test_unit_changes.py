@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -16,6 +15,11 @@ from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.api.binding import run_now
 from distinv.api.stock_copy import StockCopy
+from distinv.inventory.database.schema import (
+    open_second,
+    read_state,
+)
+from distinv.inventory.database.scrub import renew_checksums
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.wire.batch import ClusterSettings
 
@@ -179,8 +183,9 @@ def test_verify_finds_a_gap_in_the_index_of_changed_units(tmp_path: Path) -> Non
     with CheckedStore(path) as store:
         for scale in (0, 1, 2):
             store.put_item("FLOUR", scale=scale)
-    with closing(sqlite3.connect(path)) as database, database:
+    with closing(open_second(path)) as database, database:
         database.execute("DELETE FROM ledger_references WHERE seq = 3")
+        renew_checksums(database, read_state(database))
     with CheckedStore(path) as store:
         assert store.machine.problems() == [
             "the index of unit changes does not match the ledger at seq 3"

@@ -10,9 +10,9 @@ import msgspec
 import pytest
 
 from distinv import InventoryStore
-from distinv.config import Limits
-from distinv.inventory.database.check import copy_problems, untrusted_problems
-from distinv.inventory.database.schema import read_state
+from distinv.inventory.database import check
+from distinv.inventory.database.schema import Database, read_state
+from distinv.inventory.database.scrub import renew_checksums
 
 DIGEST = "the state digest does not match the rows"
 OTHER_LINES = msgspec.msgpack.encode([("A", "main", 3)]).hex()
@@ -21,7 +21,7 @@ OTHER_LINES = msgspec.msgpack.encode([("A", "main", 3)]).hex()
 @pytest.fixture
 def database() -> Iterator[sqlite3.Connection]:
     """A copy of an intact store that has rows in all three tables."""
-    with InventoryStore() as store, closing(sqlite3.connect(":memory:")) as copy:
+    with InventoryStore() as store, closing(sqlite3.connect(":memory:", factory=Database)) as copy:
         store.put_item("A", barcodes=["4006381333931", "shelf-1"])
         store.put_item("B")
         store.set_on_hand("A", 10, reason="count", force=True)
@@ -34,7 +34,9 @@ def database() -> Iterator[sqlite3.Connection]:
 
 
 def problems(database: sqlite3.Connection) -> list[str]:
-    return list(untrusted_problems(database, read_state(database), Limits()))
+    """Check the rows as if a bug had written them, with valid checksums."""
+    renew_checksums(database, read_state(database))
+    return list(check.problems(database))
 
 
 @pytest.mark.parametrize(
@@ -52,7 +54,10 @@ def problems(database: sqlite3.Connection) -> list[str]:
         ),
         (f"UPDATE partial_reversals SET body = x'{OTHER_LINES}'", "partial reversal 4"),
         ("UPDATE partial_reversals SET seq = 3", "partial reversal 4"),
-        ("INSERT INTO partial_reversals VALUES (3, 6, x'90')", "has 3 partial reversals"),
+        (
+            "INSERT INTO partial_reversals VALUES (3, 6, x'90', NULL, NULL)",
+            "has 3 partial reversals",
+        ),
         ("UPDATE partial_reversals SET body = x'c1'", "cannot be read"),
     ],
 )
@@ -70,8 +75,11 @@ def test_damaged_replicated_row_contradicts_the_ledger_and_the_digest(
     [
         ("DELETE FROM barcodes WHERE code = 'shelf-1'", "does not match item 'A'"),
         ("UPDATE barcodes SET code = 'other' WHERE code = 'shelf-1'", "does not match item 'A'"),
-        ("INSERT INTO barcodes VALUES ('shelf-1', 'B')", "does not match item 'B'"),
-        ("INSERT INTO barcodes VALUES ('shelf-1', 'C')", "lists 'C', which is not in the catalog"),
+        ("INSERT INTO barcodes VALUES ('shelf-1', 'B', NULL, NULL)", "does not match item 'B'"),
+        (
+            "INSERT INTO barcodes VALUES ('shelf-1', 'C', NULL, NULL)",
+            "lists 'C', which is not in the catalog",
+        ),
     ],
 )
 def test_damaged_barcode_index_contradicts_the_items(
@@ -95,5 +103,5 @@ def test_snapshot_check_finds_an_invalid_value(
     database: sqlite3.Connection, table: str, change: str
 ) -> None:
     database.execute(f"UPDATE {table} SET {change}")
-    found = list(copy_problems(database, read_state(database)))
+    found = problems(database)
     assert f"a row of {table} contains an invalid value" in found

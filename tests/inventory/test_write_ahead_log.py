@@ -5,7 +5,6 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -14,11 +13,12 @@ from inventory_kit import Log
 
 from distinv.api import calls
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database import schema
 
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 
 
-class Watched(sqlite3.Connection):
+class Watched(schema.Database):
     """A connection that calls a hook before each checkpoint."""
 
     before: ClassVar[Callable[[], None]]
@@ -66,7 +66,7 @@ def test_checkpoint_copies_nothing_after_a_concurrent_wal_reset(
             log.machine.flush()
             seen[-1] = (salt(path) != before, frames_copied(path))
 
-    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Watched))
+    monkeypatch.setattr(schema, "Database", Watched)
     Watched.before = commit_at_the_call
     while len(seen) < call:
         log.machine.checkpointer()()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import sqlite3
 import subprocess
 import sys
 from contextlib import closing, suppress
@@ -19,6 +18,7 @@ from distinv import ConfigError, DistinvError, InventoryStore, UnknownReservatio
 from distinv._util.progress import reporting_to
 from distinv.entry import Ballot, EntryKind, make_entry
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.schema import open_second
 from distinv.inventory.protocol.commands import Archive, Command
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rules import LIMITS
@@ -60,9 +60,9 @@ class Server:
 
 
 def contents(path: Path) -> dict[str, Any]:
-    with closing(sqlite3.connect(path)) as database:
+    with closing(open_second(str(path))) as database:
         tables = (*TABLES, "expiries", "ledger_references")
-        return {name: database.execute(f"SELECT * FROM {name}").fetchall() for name in tables}
+        return {name: list(getattr(database, name).scan()) for name in tables}
 
 
 def restored(backup: Path, until: Any, **options: Any) -> Any:

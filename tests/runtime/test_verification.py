@@ -17,7 +17,8 @@ from distinv.api.store import InventoryStore
 from distinv.cli.main import main
 from distinv.config import Limits
 from distinv.errors import ConfigError
-from distinv.inventory.database.schema import open_reader
+from distinv.inventory.database.schema import open_reader, open_second, read_state
+from distinv.inventory.database.scrub import renew_checksums
 from distinv.runtime import verification
 from distinv.runtime.verification import verify
 from distinv.testing.cluster import quick
@@ -50,6 +51,12 @@ def path(tmp_path: Path) -> Path:
     return path
 
 
+def hide_from_checksums(path: Path) -> None:
+    """Make changed rows look as if a bug had written them."""
+    with closing(open_second(str(path))) as database:
+        renew_checksums(database, read_state(database))
+
+
 def test_consistent_store_has_no_problems(path: Path) -> None:
     found = verify(path)
     assert (found.problems, found.seq, found.records) == ((), 17, 17)
@@ -70,14 +77,14 @@ CORRUPTIONS = {
     ),
     "missing expiry": ("DELETE FROM expiries", "reserved, committed"),
     "missing stocktake": ("DELETE FROM counts WHERE id = 2", "stocktake 2"),
-    "extra reversal": ("INSERT INTO reversals VALUES (4, 5)", "2 reversals"),
+    "extra reversal": ("INSERT INTO reversals VALUES (4, 5, NULL, NULL)", "2 reversals"),
     "missing reversal": ("DELETE FROM reversals", "reversal"),
     "wrong threshold": ("UPDATE thresholds SET reorder_point = 11", "reorder point"),
     "missing item": ("DELETE FROM items WHERE sku = 'B'", "item"),
     "missing reference": ("UPDATE index_steps SET refs = x''", "reference index"),
     "unindexed key": ("UPDATE index_steps SET keys = x''", "missing from the key index"),
     "incomplete index step": ("UPDATE index_steps SET keys = x'9100'", "is invalid"),
-    "damaged block": ("INSERT INTO ledger_blocks VALUES (0, x'00')", "ledger block"),
+    "damaged block": ("INSERT INTO ledger_blocks VALUES (0, x'00', NULL, NULL)", "ledger block"),
     "undecodable row": ("UPDATE ledger SET body = x'c1' WHERE seq = 9", "row at seq 9"),
     "wrong time": ("UPDATE ledger SET time_us = 5 WHERE seq = 9", "older than the preceding"),
 }
@@ -87,6 +94,8 @@ CORRUPTIONS = {
 def test_every_corruption_is_found(path: Path, statement: str, told: str) -> None:
     with closing(sqlite3.connect(path)) as database, database:
         assert database.execute(statement).rowcount > 0
+    assert verify(path).problems
+    hide_from_checksums(path)
     problems = verify(path).problems
     assert any(told in problem for problem in problems), problems
 
@@ -101,6 +110,7 @@ def test_rewritten_ledger_row_is_found(path: Path) -> None:
             "UPDATE ledger SET body = ? WHERE seq = 4", (msgspec.msgpack.encode(effects),)
         )
         database.execute("UPDATE levels SET on_hand = on_hand - 10 WHERE sku = 'A'")
+    hide_from_checksums(path)
     assert any("seq 6" in problem for problem in verify(path).problems)
 
 
@@ -178,6 +188,6 @@ def test_verify_needs_no_more_memory_for_a_longer_history(tmp_path: Path) -> Non
 def test_running_out_of_memory_is_not_reported_as_damage(
     path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(verification, "untrusted_problems", Mock(side_effect=MemoryError))
+    monkeypatch.setattr(verification, "problems", Mock(side_effect=MemoryError))
     assert main(["verify", str(path)]) == 3
     assert "out of memory" in capsys.readouterr().err

@@ -12,12 +12,11 @@ from msgspec.structs import replace
 from distinv.config import MILLISECOND
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, applies
 from distinv.inventory.database.replay import PartialReversal, Reversal, Row, StoredReplay
-from distinv.inventory.database.schema import OPENING_TABLE
+from distinv.inventory.database.schema import add_opening
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import Effect, Kind, Record, decode_effects, fingerprint
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
-from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
 from distinv.inventory.state.horizon import NEVER, Horizon
 from distinv.inventory.state.ledger_index import references_of
 from distinv.inventory.state.ledger_table import HistoryPosition
@@ -59,11 +58,10 @@ def _archive(transaction: Transaction, operation: Archive) -> None:
 def _check_keys_expired(transaction: Transaction, record: Record) -> None:
     """Reject the command unless every key that was used up to `record` has expired."""
     # A key from before the log's first timestamp is newer than its ledger row.
-    key = transaction.tables.database.execute(
-        "SELECT time_us FROM keys WHERE seq <= ? ORDER BY seq DESC LIMIT 1", (record.seq,)
-    ).fetchone()
+    table = transaction.tables.database.keys
+    keys = table.select("WHERE seq <= ? ORDER BY seq DESC LIMIT 1", record.seq)
     latest_us = transaction.time_us - transaction.limits.keys_kept_us
-    if record.time_us > latest_us or (key is not None and key[0] > latest_us):
+    if record.time_us > latest_us or (keys and keys[0][2] > latest_us):
         latest = datetime_of(max(0, latest_us)).isoformat(timespec="seconds")
         raise OperationRejected(Reason.TOO_RECENT, latest)
 
@@ -88,7 +86,7 @@ def remove_archived(tables: Tables, time_us: int) -> None:
 def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
     """Add the oldest rows to the opening balances, and delete them and what they finished."""
     if not horizon.has_opening:
-        tables.database.execute(OPENING_TABLE)
+        add_opening(tables.database)
     replay = StoredReplay(tables.database, horizon)
     records, removed = _replay_step(tables, horizon, replay)
     replay.write()
@@ -137,15 +135,10 @@ def _lines_of(effect: Effect, replay: StoredReplay) -> int:
 
 
 def _delete(tables: Tables, row: Row) -> None:
-    key: tuple[int, ...]
+    database = tables.database
     if isinstance(row, Reversal):
-        table, where, key = "reversals", "seq = ?", (row.seq,)
+        database.reversals.delete((row.seq,))
     elif isinstance(row, PartialReversal):
-        table, where, key = "partial_reversals", "seq = ? AND by_seq = ?", row[:2]
+        database.partial_reversals.delete(row[:2])
     else:
-        table = "counts" if isinstance(row, CountRow) else "reservations"
-        where, key = "id = ?", (row.id,)
-    rows = f"FROM {table} WHERE {where}"
-    for stored in tables.database.execute(f"SELECT * {rows}", key).fetchall():
-        tables.digest_sum = (tables.digest_sum - contribution(table, *stored)) % DIGEST_MODULUS
-    tables.database.execute(f"DELETE {rows}", key)
+        (database.counts if isinstance(row, CountRow) else database.reservations).delete((row.id,))

@@ -14,7 +14,7 @@ entries since the last flush again (`_recover`).
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import Self
 
 import msgspec
@@ -27,7 +27,13 @@ from distinv.inventory.apply.archiving import remove_archived, use_horizon
 from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.connection import StoreConnection
 from distinv.inventory.database.damage import is_damage
-from distinv.inventory.database.schema import MEMORY, StoreState, add_indexes, read_state
+from distinv.inventory.database.schema import (
+    MEMORY,
+    StoreState,
+    follow_protocol,
+    write_state,
+)
+from distinv.inventory.database.scrub import OutdatedRows, Scrub, check_on_opening, convert_rows
 from distinv.inventory.database.snapshot import load_snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted, is_from_later_release
 from distinv.inventory.protocol.outcomes import (
@@ -41,9 +47,9 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state import numbering
-from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.keys import KeyTable
+from distinv.inventory.state.ledger_index import expiry_cutoff
 from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables
@@ -112,8 +118,11 @@ class EntryApplier:
         """Number of commands that were rejected because they need damaged rows."""
         self._connection = StoreConnection(path, durable=durable)
         self._database = self._connection.database
+        self._scrub = Scrub(self._database)
+        self._is_durable = durable
         try:
             with self._connection.guard():
+                check_on_opening(self._database)
                 self._load()
         except BaseException:
             self.abandon()
@@ -121,11 +130,7 @@ class EntryApplier:
 
     def _load(self) -> None:
         database = self._database
-        state = read_state(database)
-        if state.protocol >= Since.INDEXES and state.indexed_after is None:
-            if not database.in_transaction:
-                database.execute("BEGIN IMMEDIATE")
-            state = add_indexes(database, state)
+        state = follow_protocol(database)
         self._indexed_after = state.indexed_after
         self.cluster_settings = ClusterSettings(state.protocol, state.limits)
         """The cluster's protocol version and shared limits, as recorded in the log."""
@@ -320,8 +325,8 @@ class EntryApplier:
         earlier, self.cluster_settings = self.cluster_settings.protocol, settings
         self._execution.protocol = settings.protocol
         other_limits = with_shared_limits(self.limits, settings.limits) != self.limits
-        if other_limits or earlier < Since.INDEXES <= settings.protocol:
-            if earlier >= Since.INDEXES:
+        if other_limits or (earlier < settings.protocol and settings.protocol >= Since.INDEXES):
+            if other_limits and earlier >= Since.INDEXES:
                 self._keys.pin_expired(self.time_us)
             self._write()
             self._load()  # Rebuild every component with the new limits and tables.
@@ -465,12 +470,28 @@ class EntryApplier:
     @property
     def damage(self) -> str:
         """Description of the first damage that was found in the store, or ""."""
-        return self._connection.damage
+        return self._database.damage
 
     @property
     def is_usable(self) -> bool:
         """Whether the machine still works for everything that needs no damaged rows."""
         return self._connection.fatal_error is None
+
+    def scrub(self) -> bool:
+        """Check the next few rows, and return whether that completes a pass over the store.
+
+        In an upgraded store, the first steps add the missing checksums. Raises StoreDamaged.
+        """
+        if self._is_converting:
+            self._changed = True
+            self.flush()
+            return False
+        with self._reading():
+            return self._scrub.step()
+
+    @property
+    def _is_converting(self) -> bool:
+        return self._database.is_converting and not self.damage
 
     @contextmanager
     def _reading(self) -> Iterator[None]:
@@ -487,11 +508,11 @@ class EntryApplier:
 
     def _recover(self, error: BaseException) -> None:
         """Return to the state after the last entry. Raise any error other than damage again."""
-        if not is_damage(error):
+        if not is_damage(error) or isinstance(error, OutdatedRows):
             self._connection.fail(error)
             raise error
         with self._connection.guard():
-            self._connection.damage = self.damage or str(error)
+            self._database.note_damage(error)
             self._database.rollback()
             if self._changed or not self.position.index:
                 self._load()
@@ -503,11 +524,12 @@ class EntryApplier:
     def flush(self) -> None:
         """Commit all applied changes and the log position in one transaction."""
         with self._connection.guard():
-            if self._changed or self._database.in_transaction:
+            while self._changed or self._database.in_transaction:
                 self._write_or_recover()
                 self._tables.trim()
                 self._connection.commit()
-                self._changed = False
+                # A standalone store has no idle time in which to convert its remaining rows.
+                self._changed = self._is_durable and self._is_converting
                 self._written_ahead = 0
                 self._unflushed = []
 
@@ -522,8 +544,18 @@ class EntryApplier:
         try:
             if self._connection.fatal_error is None:
                 self.flush()
+                self._store_index()
         finally:
             self.abandon()
+
+    def _store_index(self) -> None:
+        """Store the newest keys, so that they survive damage to the newest ledger rows."""
+        index = self._tables.ledger.index
+        if index is not None and self._database.total_changes and self.path != MEMORY:
+            with suppress(StoreDamaged), self._connection.guard():
+                self._tables.begin()
+                index.take_steps(1, self.seq, expiry_cutoff(self.time_us, self.limits))
+                self.flush()
 
     def abandon(self) -> None:
         """Close without flushing, as in a crash."""
@@ -542,15 +574,15 @@ class EntryApplier:
         tables.write()
         tables.barcodes.extend()
         keys.write()
-        change = keys.digest_change + self._session_rows.write(self._sessions.take_changed())
-        tables.digest_sum = (tables.digest_sum + change) % DIGEST_MODULUS
-        keys.digest_change = 0
+        self._session_rows.write(self._sessions.take_changed())
+        if self._is_converting:
+            convert_rows(self._database)
         state = StoreState(
             *self.position,
             self.time_us,
             self.seq,
             keys.count,
-            tables.digest_sum.to_bytes(16, "big"),
+            tables.digest_sum,
             *self._voters,
             self._keys_recorded_from,
             self.cluster_settings.protocol,
@@ -564,11 +596,14 @@ class EntryApplier:
             self.horizon,
             plugins=self.plugins,
             chosen_limits=self.chosen_limits,
+            open_rows=tables.open_rows,
+            last_row=tables.ledger.last_row,
+            history_digest=tables.ledger.digest,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
             self._marked_protocol = state.protocol
-        self._database.execute("REPLACE INTO state VALUES (1, ?)", (_encode(state),))
+        write_state(self._database, state)
 
 
 def _upgrade_needed(index: int) -> UpgradeNeeded:

@@ -244,8 +244,8 @@ class StateMachine(EntryApplier):
         """Return a digest of the state as 32 hex digits. Servers compare digests to detect
         divergence.
 
-        The digest covers the catalog, levels, sessions, keys and the log position. It omits the
-        voters, because older servers do not store them and must still compute the same digest.
+        The digest covers the catalog, levels, sessions, keys and the log position, and from
+        protocol 4 on the history. It omits the voters, because older servers do not store them.
         """
         with self._connection.guard():
             if self._changed or not self.position.index:
@@ -262,8 +262,9 @@ class StateMachine(EntryApplier):
             position += _encode(self.chosen_limits)
         if self.horizon.seq:
             position += _encode(msgspec.structs.replace(self.horizon, checksum=0))
-        total = self._tables.digest_sum.to_bytes(16, "big")
-        return blake2b(total + position, digest_size=16).hexdigest()
+        if self._tables.ledger.digest:
+            position += _encode(self._tables.ledger.digest)
+        return blake2b(self._tables.digest_sum + position, digest_size=16).hexdigest()
 
     def ledger_end(self) -> tuple[int, int, int]:
         """Return the last seq, the number of expiry rows after it, and the last row's checksum."""
@@ -284,11 +285,15 @@ class StateMachine(EntryApplier):
     def has_history(self, seq: int, number: int, checksum: int) -> bool:
         """Return whether the ledger has or had a position that `ledger_end` once returned.
 
-        Archived rows cannot be compared, so they count as equal unless a restore has lost them.
+        Archived and damaged rows cannot be compared, so they count as equal unless a restore has
+        lost them.
         """
-        if (seq, number) < (self.horizon.seq, 0):
-            return not self.has_lost(seq)
-        return self.ledger_checksum(seq, number) == checksum
+        if (seq, number) >= (self.horizon.seq, 0):
+            try:
+                return self.ledger_checksum(seq, number) == checksum
+            except StoreDamaged:
+                self._connection.check_usable()
+        return not self.has_lost(seq)
 
     def last_record(self, up_to: int) -> Record | None:
         """Return the ledger record of the last accepted command with a seq of at most `up_to`."""
@@ -299,9 +304,9 @@ class StateMachine(EntryApplier):
     def problems(self) -> list[str]:
         """Return a description of each violated invariant. This reads the whole store."""
         self._sessions.check()
-        with self._reading():
+        with self._connection.guard():
             self._write()
-            return list(problems(self._database, read_state(self._database), self.limits))
+            return list(problems(self._database, self.limits))
 
     # --- checkpoints and snapshots ------------------------------------------------------------
 

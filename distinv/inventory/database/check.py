@@ -1,25 +1,24 @@
 """Consistency checks that recompute a store's invariants from its rows.
 
-The checks trust no cache or counter, and read the whole store. They are used in tests and to verify
-a data directory.
+The checks trust no cache or counter, and read the whole store. They verify data directories,
+backups and received snapshots.
 """
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable, Iterator, MutableMapping
-from itertools import chain
 from typing import Any
 
 import msgspec
 
-from distinv._util.progress import report, tracked
+from distinv._util.progress import report
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable
-from distinv.errors import StorageError
+from distinv.errors import StoreDamaged
 from distinv.inventory.database.index_check import index_problems
 from distinv.inventory.database.replay import PartialReversal, Replay, ReplayedLevel, Reversal, Row
-from distinv.inventory.database.schema import StoreState, read_state
+from distinv.inventory.database.schema import Database, StoreState, read_state
+from distinv.inventory.database.scrub import check_table
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     CountState,
@@ -29,14 +28,15 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.backorders import Backorders
-from distinv.inventory.state.cells import DIGEST_MODULUS, contribution_of
+from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.horizon import NO_HORIZON
-from distinv.inventory.state.item_rows import SELECT_ITEMS, BarcodeIndex, item_row
+from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.ledger_blocks import LedgerReader
-from distinv.inventory.state.ledger_index import KeyIndex, LedgerIndex, ReferenceIndex
+from distinv.inventory.state.ledger_index import KeyIndex, ReferenceIndex
 from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.side_tables import LastCount, decode_quantities
+from distinv.inventory.state.tables import Tables
 from distinv.model import MAIN
 from distinv.wire.shared_limits import with_shared_limits
 from distinv.wire.versions import Since
@@ -45,60 +45,66 @@ Key = tuple[str, str]
 _UNREADABLE = (msgspec.MsgspecError, AttributeError, OverflowError, TypeError, ValueError)
 
 
-def problems(database: sqlite3.Connection, state: StoreState, limits: Limits) -> Iterator[str]:
-    """Yield a description of each inconsistency in a store whose state row is `state`."""
-    yield from _hold_problems(database)
-    yield from _digest_problems(database, int.from_bytes(state.digest_sum, "big"))
-    yield from _stock_problems(database, state, limits)
+def problems(database: Database, limits: Limits = LIMITS) -> Iterator[str]:
+    """Yield a description of each inconsistency in a store, which may contain arbitrary data.
 
-
-def _stock_problems(
-    database: sqlite3.Connection, state: StoreState, limits: Limits
-) -> Iterator[str]:
-    """Check the levels, the history and the locations. `copy_problems` skips these checks."""
-    yield from _level_problems(database, limits)
-    yield from _history_problems(database, state)
-    yield from index_problems(database, state, limits)
-    yield from BarcodeIndex(database, exists=state.indexed_after is not None).problems()
-    yield from _location_problems(database)
-
-
-def untrusted_problems(
-    database: sqlite3.Connection, state: StoreState, limits: Limits
-) -> Iterator[str]:
-    """Like `problems`, but for an untrusted store that may contain arbitrary data."""
+    A store that passes `schema.check_copy` and has no problems is safe to use, even if it came from
+    an attacker. Raises StoreDamaged if the state row is damaged, or sqlite3.Error.
+    """
+    state = read_state(database)
     if state.protocol >= Since.CLUSTER_SETTINGS:
         limits = with_shared_limits(limits, state.limits)
-    for found in (copy_problems(database, state), _stock_problems(database, state, limits)):
+    for found in (
+        _checksum_problems(database, state),
+        _type_problems(database, state),
+        _state_problems(database, state, limits),
+        _level_problems(database, limits),
+        _history_problems(database, state),
+        index_problems(database, state, limits),
+        _location_problems(database),
+    ):
         try:
             yield from found
+        except StoreDamaged as error:
+            yield str(error)
         except _UNREADABLE as error:
             yield f"the remaining data cannot be read: {error}"
 
 
-def copy_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
-    """Yield each inconsistency between the rows of a copied store and its state row.
+def _checksum_problems(database: Database, state: StoreState) -> Iterator[str]:
+    tables, digest_sum = database.tables(), 0
+    if state.summaries is not None and set(state.summaries) != {table.name for table in tables}:
+        yield "the state row does not list the store's tables"
+    for done, table in enumerate(tables):
+        report("checking the rows", done, len(tables))
+        try:
+            total = check_table(table)
+        except StoreDamaged as error:
+            yield str(error)
+        else:
+            digest_sum += total if table.label else 0
+    if digest_sum % DIGEST_MODULUS != int.from_bytes(state.digest_sum, "big"):
+        yield "the state digest does not match the rows"
 
-    Unlike `problems`, this function does not replay the ledger, which can be very large. It does
-    not check the integrity of the file either. A copy that passes these checks is safe to open and
-    use, even if it came from an attacker.
-    """
-    yield from _digest_problems(database, int.from_bytes(state.digest_sum, "big"))
-    yield from _type_problems(database, state)
+
+def _state_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:
+    """Check the counters in the state row, and the small indexes."""
     (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
     if keys != state.keys:
         yield f"the store has {keys} keys, but its state row says {state.keys}"
-    try:
-        last = next(LedgerReader(database).rows(newest_first=True), (0,))[0]
-        if last > state.seq:
-            yield f"the ledger contains seq {last}, but the store's last seq is {state.seq}"
-        if state.indexed_after is not None:
-            LedgerIndex(database, state.indexed_after)  # Opening the store does the same.
-    except StorageError as error:
-        yield str(error)
+    last = next(LedgerReader(database).rows(newest_first=True), (0,))[0]
+    if last > state.seq:
+        yield f"the ledger contains seq {last}, but the store's last seq is {state.seq}"
+    tables = Tables(database, limits, state)  # Opening the store does the same.
+    if database.damage:
+        yield database.damage
+    yield from tables.barcodes.problems()
+    low = [row[:1] for row in database.thresholds.scan() if row[2]]
+    if state.summaries is not None and low != list(database.low_items.scan()):
+        yield "the list of low stock does not match the reorder points"
 
 
-def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
+def _type_problems(database: Database, state: StoreState) -> Iterator[str]:
     """Check column types, which SQLite does not enforce, and that no counter can overflow."""
     report("checking the tables")
     forgotten_to = state.keys_forgotten_to or 0
@@ -118,7 +124,7 @@ def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[
         ):
             yield f"a row of {table} contains an invalid value"
     try:
-        for item in database.execute(f"{SELECT_ITEMS} WHERE attributes <> x'80'"):
+        for item in database.items.scan():
             item_row(item)
         SessionTable(LIMITS, SessionRows(database).read())
         yield from _hold_problems(database)
@@ -193,7 +199,7 @@ _INVALID_ROWS_SINCE_5 = {
 }
 
 
-def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[str]:
+def _level_problems(database: Database, limits: Limits) -> Iterator[str]:
     rows = database.execute("SELECT sku, location, on_hand, reserved, committed FROM levels")
     for sku, location, on_hand, reserved, committed in rows:
         if min(on_hand, reserved, committed) < 0:
@@ -211,7 +217,7 @@ def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[st
         yield f"{sku!r} has stock at {location!r}, but the item or location is not in the catalog"
 
 
-def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
+def _history_problems(database: Database, state: StoreState) -> Iterator[str]:
     """Replay the history, and compare the result with the stored tables."""
     replay = Replay.opened(database, state.horizon)
     if state.indexed_after is not None:
@@ -234,10 +240,10 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
     stored = ((row[:2], ReplayedLevel(*(*row[2:], waiting.get(row[:2], 0)))) for row in levels)
     yield from _differences("level", replay.levels, stored)
     if state.indexed_after is not None:
-        counts = database.execute("SELECT * FROM last_counts")
+        counts = database.last_counts.scan()
         found_counts = ((row[:2], LastCount(*row[2:])) for row in counts)
         yield from _differences("last count of", replay.last_counts, found_counts)
-    items = database.execute(SELECT_ITEMS)
+    items = database.items.scan()
     yield from _differences("item", replay.items, ((row[0], item_row(row)) for row in items))
     locations = database.execute("SELECT name, sellable, version FROM locations")
     yield from _differences(
@@ -259,7 +265,7 @@ _TABLES: dict[type[Row], tuple[str, str]] = {
 """For each type of row, its name in messages and its table."""
 
 
-def _row_problems(database: sqlite3.Connection, row: Row) -> Iterator[str]:
+def _row_problems(database: Database, row: Row) -> Iterator[str]:
     """Compare the last state of a replayed reservation, stocktake or reversal with the store."""
     name, table = _TABLES[type(row)]
     if isinstance(row, Reversal):
@@ -299,9 +305,7 @@ def _differences(
         yield message.format(what, key, None, replayed)
 
 
-def _former_unit_problems(
-    database: sqlite3.Connection, replay: Replay, after: int
-) -> Iterator[str]:
+def _former_unit_problems(database: Database, replay: Replay, after: int) -> Iterator[str]:
     """Check the index that records changes to the unit or scale of items after the seq `after`.
 
     Protocol 3 introduced this index, so earlier changes are not in it. No change after the first
@@ -319,7 +323,7 @@ def _former_unit_problems(
         yield f"the index of unit changes does not match the ledger at seq {seq}"
 
 
-def _hold_problems(database: sqlite3.Connection) -> Iterator[str]:
+def _hold_problems(database: Database) -> Iterator[str]:
     """Check that each level's reserved and committed units match the open reservations."""
     sums: dict[Key, list[int]] = {}
     decode = msgspec.msgpack.Decoder(ReservationRow).decode
@@ -347,7 +351,7 @@ def _hold_problems(database: sqlite3.Connection) -> Iterator[str]:
             )
 
 
-def _location_problems(database: sqlite3.Connection) -> Iterator[str]:
+def _location_problems(database: Database) -> Iterator[str]:
     rows = database.execute(
         "SELECT name, stocked, (SELECT count(*) FROM levels"
         " WHERE location = name AND on_hand > 0) FROM locations"
@@ -355,28 +359,3 @@ def _location_problems(database: sqlite3.Connection) -> Iterator[str]:
     for name, stocked, found in rows:
         if stocked != found:
             yield f"location {name!r} has {found} items in stock, but its stored count is {stocked}"
-
-
-def _digest_problems(database: sqlite3.Connection, digest_sum: int) -> Iterator[str]:
-    if sum_of_rows(database) != digest_sum:
-        yield "the state digest does not match the rows"
-
-
-def sum_of_rows(database: sqlite3.Connection) -> int:
-    """Compute `StoreState.digest_sum` from the rows."""
-    has_schema_5 = read_state(database).indexed_after is not None
-    tables = (
-        ("item", "items"),
-        ("location", "locations"),
-        ("level", "levels"),
-        ("key", "keys"),
-        ("session", "sessions"),
-        *((name, name) for name in ("reservations", "counts", "thresholds", "reversals")),
-        *((name, name) for name in ("last_counts", "partial_reversals") if has_schema_5),
-    )
-    rows = chain.from_iterable(
-        database.execute(f"SELECT '{label}', * FROM {table}") for label, table in tables
-    )
-    count = "SELECT " + " + ".join(f"(SELECT count(*) FROM {table})" for _, table in tables)
-    rows_read = tracked("checking the digest", rows, lambda: database.execute(count).fetchone()[0])
-    return sum(map(contribution_of, rows_read)) % DIGEST_MODULUS

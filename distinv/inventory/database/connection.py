@@ -22,7 +22,6 @@ class StoreConnection:
         self._path = path
         self.fatal_error: DistinvError | None = None
         """Error raised by every call once the store has failed or been closed."""
-        self.damage = ""
         self.is_checkpointing = False
         self._changes_checkpointed = 0
         self.file = None if path == MEMORY else StoreFile(path)
@@ -128,7 +127,7 @@ class StoreConnection:
     def fail(self, error: BaseException) -> None:
         """Record a fatal error. A SQLite error is raised again as StorageError."""
         if is_damage(error):
-            self.damage = self.damage or str(error)
+            self.database.damage = self.database.damage or str(error)
         if isinstance(error, SQLITE_ERRORS):
             failure: DistinvError = storage_error(f"the store {self._path} failed", error)
             self.fatal_error = self.fatal_error or failure  # A checkpoint may have failed first.

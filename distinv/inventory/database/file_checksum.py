@@ -8,6 +8,7 @@ other. Opening the file as a store, with any release, changes both in one transa
 from __future__ import annotations
 
 import hashlib
+import os
 from io import BufferedIOBase
 from pathlib import Path
 
@@ -39,6 +40,8 @@ def verify_checksum(path: Path) -> bool:
     # Closing a descriptor of an open store would release this process's SQLite locks.
     if not real.is_file() or all(Path(f"{real}-{each}").exists() for each in ("wal", "shm")):
         return False
+    if not os.access(real, os.R_OK, effective_ids=os.access in os.supports_effective_ids):
+        return False  # Opening the store fails too, with better advice.
     with real.open("rb") as file:
         header = file.read(_HEADER_BYTES)
         if _MARKER not in (header[_COUNTER], header[_COUNTER_COPY]):

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterator
 
 from distinv._util.progress import tracked
 from distinv.config import Limits
 from distinv.inventory.database.replay import tracked_records
-from distinv.inventory.database.schema import StoreState
+from distinv.inventory.database.schema import Database, StoreState
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import LedgerIndex, key_use, references_of
 
 
-def index_problems(
-    database: sqlite3.Connection, state: StoreState, limits: Limits
-) -> Iterator[str]:
+def index_problems(database: Database, state: StoreState, limits: Limits) -> Iterator[str]:
     """Yield a description of each key or reference that a lookup would get wrong."""
     ledger = LedgerReader(database)
     yield from _key_table_problems(database, ledger, state)
@@ -38,7 +35,7 @@ def index_problems(
 
 
 def _key_table_problems(
-    database: sqlite3.Connection, ledger: LedgerReader, state: StoreState
+    database: Database, ledger: LedgerReader, state: StoreState
 ) -> Iterator[str]:
     """Check that each row of the key table matches its ledger record."""
     rows = database.execute("SELECT key, seq, time_us, hash FROM keys ORDER BY seq")
@@ -54,9 +51,7 @@ def _key_table_problems(
             yield f"key {key!r} does not match the ledger row at seq {seq}"
 
 
-def _table_problems(
-    database: sqlite3.Connection, record: Record, forgotten_to: int
-) -> Iterator[str]:
+def _table_problems(database: Database, record: Record, forgotten_to: int) -> Iterator[str]:
     """Check that a record from before schema 5 is in the tables of keys and references."""
     use, seq = key_use(record), record.seq
     if use is not None and seq > forgotten_to:

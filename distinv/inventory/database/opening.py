@@ -7,13 +7,13 @@ shows up as a difference when the remaining history is replayed.
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterator, MutableMapping
 from typing import Any, TypeVar
 
 import msgspec
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.schema import Database
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -27,10 +27,8 @@ class OpeningRows(MutableMapping[K, V]):
     Changes, including those made to a value in place, stay in memory until `write` is called.
     """
 
-    def __init__(
-        self, database: sqlite3.Connection, kind: str, key_type: Any, value_type: type[V]
-    ) -> None:
-        self._database = database
+    def __init__(self, database: Database, kind: str, key_type: Any, value_type: type[V]) -> None:
+        self._table = database.opening
         self._kind = kind
         self._keys = msgspec.msgpack.Decoder(key_type)
         self._values = msgspec.msgpack.Decoder(value_type)
@@ -39,10 +37,8 @@ class OpeningRows(MutableMapping[K, V]):
 
     def __getitem__(self, key: K) -> V:
         if key not in self._used:
-            row = self._database.execute(
-                "SELECT body FROM opening WHERE kind = ? AND key = ?", (self._kind, _encode(key))
-            ).fetchone()
-            self._used[key] = None if row is None else self._decode(self._values, row[0])
+            row = self._table.get(self._kind, _encode(key))
+            self._used[key] = None if row is None else self._decode(self._values, row[2])
         value = self._used[key]
         if value is None:
             raise KeyError(key)
@@ -55,8 +51,8 @@ class OpeningRows(MutableMapping[K, V]):
         self._used[key] = None
 
     def __iter__(self) -> Iterator[K]:
-        rows = self._database.execute("SELECT key FROM opening WHERE kind = ?", (self._kind,))
-        stored: list[K] = [self._decode(self._keys, key) for (key,) in rows]
+        rows = self._table.scan((self._kind,), (self._kind,))
+        stored: list[K] = [self._decode(self._keys, key) for _, key, _ in rows]
         return (key for key in dict.fromkeys([*stored, *self._used]) if key in self)
 
     def __len__(self) -> int:
@@ -65,13 +61,11 @@ class OpeningRows(MutableMapping[K, V]):
     def write(self) -> None:
         """Write the changes in the open transaction."""
         rows = [(self._kind, _encode(key), value) for key, value in self._used.items()]
-        self._database.executemany(
-            "DELETE FROM opening WHERE kind = ? AND key = ?",
-            [row[:2] for row in rows if row[2] is None],
-        )
-        self._database.executemany(
-            "REPLACE INTO opening VALUES (?, ?, ?)",
-            [(kind, key, _encode(value)) for kind, key, value in rows if value is not None],
+        for kind, key, value in rows:
+            if value is None:
+                self._table.delete((kind, key))
+        self._table.put(
+            (kind, key, _encode(value)) for kind, key, value in rows if value is not None
         )
 
     def _decode(self, decoder: msgspec.msgpack.Decoder[Any], data: bytes) -> Any:

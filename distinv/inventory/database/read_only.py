@@ -20,7 +20,7 @@ from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import StorageError
 from distinv.inventory.database.file_checksum import verify_checksum
-from distinv.inventory.database.schema import open_reader
+from distinv.inventory.database.schema import Database, open_reader
 
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ _ACCESS_ERRORS = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLI
 _Identity: TypeAlias = tuple[bool, int, int, int]
 
 
-def read_store(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
+def read_store(store: Path, read: Callable[[Database], T]) -> T:
     """Call `read` in a transaction that sees one consistent state, and return its result.
 
     If the file is replaced or changed during the call, `read` is called again. That can happen only
@@ -74,7 +74,7 @@ def _is_unchanged(store: Path, seen: _Identity) -> bool:
 
 
 @contextmanager
-def _opened(store: Path, has_log: bool) -> Iterator[sqlite3.Connection]:
+def _opened(store: Path, has_log: bool) -> Iterator[Database]:
     with ExitStack() as stack:
         database = None
         if not has_log or _is_in_use(store):
@@ -100,7 +100,7 @@ def _is_in_use(store: Path) -> bool:
     return Path(f"{store}-shm").exists()
 
 
-def _open(store: Path, *, immutable: bool = False) -> sqlite3.Connection:
+def _open(store: Path, *, immutable: bool = False) -> Database:
     """Open the store and begin a read transaction.
 
     Raises StorageError if access is denied, or sqlite3.Error for other failures.

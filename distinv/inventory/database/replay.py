@@ -9,7 +9,6 @@ of the history. A row that can no longer change is passed to the caller and then
 
 from __future__ import annotations
 
-import sqlite3
 from collections import Counter
 from collections.abc import Iterable, Iterator, MutableMapping
 from heapq import merge
@@ -20,6 +19,7 @@ from attrs import Factory, define
 
 from distinv._util.progress import tracked
 from distinv.inventory.database.opening import OpeningRows
+from distinv.inventory.database.schema import Database
 from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
     SIGNALS,
@@ -98,7 +98,7 @@ class Replay:
     """The lines after this seq were written under protocol 3, so they have version links."""
 
     @classmethod
-    def opened(cls, database: sqlite3.Connection, horizon: Horizon) -> Replay:
+    def opened(cls, database: Database, horizon: Horizon) -> Replay:
         """Return the state at which a store's remaining history begins."""
         if not horizon.has_opening:
             return cls()
@@ -118,7 +118,7 @@ class Replay:
             last_counts=dict(stored.last_counts),
         )
 
-    def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str | Row]:
+    def read(self, database: Database, last_seq: int) -> Iterator[str | Row]:
         """Replay a store's whole history.
 
         Yields a description of each inconsistency, and each reservation, stocktake and reversal in
@@ -298,7 +298,7 @@ class Replay:
 class StoredReplay(Replay):
     """A replay that continues from the opening balances, and can write them back."""
 
-    def __init__(self, database: sqlite3.Connection, horizon: Horizon) -> None:
+    def __init__(self, database: Database, horizon: Horizon) -> None:
         self._rows: dict[str, OpeningRows[Any, Any]] = {
             name: OpeningRows(database, name, *types) for name, types in _OPENING_TYPES.items()
         }
@@ -331,7 +331,7 @@ def _name(key: Key) -> str:
 
 
 def tracked_records(
-    phase: str, database: sqlite3.Connection, first: int = FIRST_SEQ, last: int = LAST_SEQ
+    phase: str, database: Database, first: int = FIRST_SEQ, last: int = LAST_SEQ
 ) -> Iterable[Record]:
     """Iterate over the records from seq `first` to `last`, and report progress."""
     ledger = LedgerReader(database)
@@ -341,12 +341,11 @@ def tracked_records(
     )
 
 
-def _records(database: sqlite3.Connection) -> Iterator[tuple[Record, int]]:
+def _records(database: Database) -> Iterator[tuple[Record, int]]:
     """Yield (record, number) pairs in order. The number is positive only for expiry rows."""
     commands = ((record, 0) for record in tracked_records("replaying the ledger", database))
-    rows = database.execute("SELECT seq, number, time_us, body FROM expiries ORDER BY seq, number")
     expiries = (
         (Record(seq, time_us, "", decode_effects(seq, body)), number)
-        for seq, number, time_us, body in rows
+        for seq, number, time_us, body in database.expiries.scan()
     )
     return merge(commands, expiries, key=lambda each: (each[0].seq, each[1]))

@@ -8,21 +8,24 @@ connections (`open_reader`).
 from __future__ import annotations
 
 import os
+import re
 import sqlite3
 from contextlib import closing
-from functools import cache
+from functools import cache, cached_property
 from urllib.parse import quote
+from zlib import crc32
 
 import msgspec
 
 from distinv.entry import NO_BALLOT, NO_HASH, Ballot, Position, VoterSet
 from distinv.errors import StorageError, StoreDamaged
-from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
+from distinv.inventory.database.damage import SQLITE_ERRORS, is_damage, storage_error
+from distinv.inventory.database.table import Layout, Summary, Table
 from distinv.inventory.state.horizon import NO_HORIZON, Horizon
 from distinv.inventory.state.numbering import Skip
 from distinv.wire.batch import NO_PLUGINS, ChosenPlugins, Revoked
 from distinv.wire.shared_limits import Limit
-from distinv.wire.versions import SCHEMA_VERSION
+from distinv.wire.versions import SCHEMA_VERSION, Since
 
 MEMORY = ":memory:"
 APPLICATION_ID = 0x64496E76
@@ -107,6 +110,14 @@ OPENING_TABLE = """CREATE TABLE opening (
     kind TEXT NOT NULL, key BLOB NOT NULL, body BLOB NOT NULL, PRIMARY KEY (kind, key)
 ) WITHOUT ROWID"""
 """The table of opening balances, which is created when archived history is first removed."""
+_TABLES_SINCE_6 = (
+    "CREATE TABLE low_items (sku TEXT PRIMARY KEY) WITHOUT ROWID",
+    "INSERT INTO low_items SELECT sku FROM thresholds NOT INDEXED WHERE signals > 0",
+    "DROP INDEX low_stock",
+)
+"""A table replaces this index, because a row can vanish from an index without a trace."""
+_CHECK_COLUMNS = ("previous BLOB", "checksum INTEGER")
+"""The columns that schema 6 adds to every table; see `table.py`."""
 
 _CREATE = (
     f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {TABLES_VERSION};"
@@ -169,6 +180,14 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     plugins: ChosenPlugins = NO_PLUGINS
     chosen_limits: tuple[Limit, ...] = ()
     """The limits that `batch.LimitChange` commands have set."""
+    summaries: dict[str, Summary] | None = None
+    """The summary of each table, or None before schema 6. `write_state` sets this field."""
+    open_rows: tuple[int, int] | None = None
+    """Numbers of open reservations and stocktakes, which are found through unchecked indexes."""
+    last_row: tuple[int, int, int] | None = None
+    """Position and `row_checksum` of the last history row, which every reply needs."""
+    history_digest: int = 0
+    """CRC-32 of the effects of all history rows that were added under schema 6."""
 
     @property
     def position(self) -> Position:
@@ -179,16 +198,114 @@ EMPTY_STATE = StoreState(0, NO_BALLOT, NO_HASH, 0, 0, 0, bytes(16))
 _decode_state = msgspec.msgpack.Decoder(StoreState).decode
 
 
+def _table(name: str, key: str, values: str = "", label: str = "") -> cached_property[Table]:
+    layout = Layout(name, tuple(key.split()), tuple(values.split()), label)
+
+    def table(database: Database) -> Table:
+        summaries = database.summaries
+        return Table(database, layout, None if summaries is None else summaries.get(name))
+
+    return cached_property(table)
+
+
+class Database(sqlite3.Connection):
+    """A connection to a store, with checked access to its tables.
+
+    The tables depend on the state row, which is read once. Call `reload` after a rollback, and use
+    a single transaction if another connection may write.
+    """
+
+    levels = _table("levels", "sku location", "on_hand reserved committed version chain", "level")
+    items = _table("items", "sku", "name unit scale attributes discontinued version", "item")
+    locations = _table("locations", "name", "sellable version stocked", "location")
+    sessions = _table("sessions", "id", "body", "session")
+    thresholds = _table("thresholds", "sku", "reorder_point signals", "thresholds")
+    low_items = _table("low_items", "sku")
+    barcodes = _table("barcodes", "code sku")
+    last_counts = _table(
+        "last_counts",
+        "sku location",
+        "seq time_us applied_seq earlier_seq earlier_time_us earlier_applied_seq",
+        "last_counts",
+    )
+    index_steps = _table("index_steps", "step", "seq keys refs")
+    key_index = _table("key_index", "bucket", "entries")
+    keys = _table("keys", "key", "seq time_us hash", "key")
+    counts = _table("counts", "id", "state body", "counts")
+    reservations = _table("reservations", "id", "state body", "reservations")
+    reversals = _table("reversals", "seq", "by_seq", "reversals")
+    partial_reversals = _table("partial_reversals", "seq by_seq", "body", "partial_reversals")
+    expiries = _table("expiries", "seq number", "time_us body")
+    ledger = _table("ledger", "seq", "time_us actor body")
+    ledger_blocks = _table("ledger_blocks", "seq", "body")
+    ledger_references = _table("ledger_references", "reference seq")
+    reference_index = _table("reference_index", "shard last", "entries")
+    opening = _table("opening", "kind key", "body")
+
+    damage = ""
+    """The first damage that was found. From then on, optional work on old rows is suspended."""
+
+    @cached_property
+    def state(self) -> StoreState:
+        """The state row as it was when first used."""
+        return read_state(self)
+
+    @cached_property
+    def summaries(self) -> dict[str, Summary] | None:
+        return self.state.summaries
+
+    @cached_property
+    def is_converting(self) -> bool:
+        """Whether the schema has checksums, but some rows may still lack them."""
+        return not all(summary.complete for summary in (self.summaries or {}).values())
+
+    def tables(self) -> list[Table]:
+        """Return the tables that the store has, those of the stock first."""
+        names = {name for (name,) in self.execute(_TABLE_NAMES)} - {"state"}
+        found = [getattr(self, name) for name in vars(Database) if name in names]
+        return [table for table in found if isinstance(table, Table)]
+
+    def note_damage(self, error: BaseException) -> None:
+        """Record an error as `damage`, or raise it again if it has another cause."""
+        if not is_damage(error):
+            raise error
+        self.damage = self.damage or str(error)
+
+    def reload(self) -> None:
+        """Forget the state row, and everything that was derived from it."""
+        damage = self.damage
+        vars(self).clear()
+        self.damage = damage
+
+
+_TABLE_NAMES = "SELECT name FROM sqlite_master WHERE type = 'table'"
+
+
 def read_state(database: sqlite3.Connection) -> StoreState:
-    """Read the state row, or return `EMPTY_STATE`. Raises StorageError or sqlite3.Error."""
-    row = database.execute("SELECT body FROM state").fetchone()
+    """Read the state row, or return `EMPTY_STATE`. Raises StoreDamaged or sqlite3.Error."""
+    cursor = database.execute("SELECT * FROM state")
+    rows, has_checksum = cursor.fetchall(), len(cursor.description) > 2
     try:
-        return EMPTY_STATE if row is None else _decode_state(row[0])
-    except (msgspec.MsgspecError, TypeError, ValueError) as error:
+        if not rows and not has_checksum:
+            return EMPTY_STATE
+        ((number, body, *extra),) = rows
+        if has_checksum and (number, extra[-1]) != (1, crc32(body)):
+            raise ValueError("it does not match its checksum")
+        return _decode_state(body)
+    except (msgspec.MsgspecError, TypeError, ValueError, RecursionError) as error:
         raise StoreDamaged(f"the store's state row is damaged: {error}") from error
 
 
-def open_database(path: str, *, durable: bool) -> sqlite3.Connection:
+def write_state(database: Database, state: StoreState) -> None:
+    """Write the state row, with the current summaries of the tables."""
+    body = msgspec.msgpack.encode(msgspec.structs.replace(state, summaries=database.summaries))
+    if database.summaries is None:
+        database.execute("REPLACE INTO state VALUES (1, ?)", (body,))
+    else:
+        database.execute("REPLACE INTO state VALUES (1, ?, NULL, ?)", (body, crc32(body)))
+
+
+def open_database(path: str, *, durable: bool) -> Database:
     """Open or create a store's file, or create an empty store in memory.
 
     If `durable` is set, every commit survives a power failure. Otherwise, lost commits must be
@@ -213,7 +330,7 @@ def open_database(path: str, *, durable: bool) -> sqlite3.Connection:
     return database
 
 
-def _prepare(database: sqlite3.Connection, path: str, durable: bool) -> None:
+def _prepare(database: Database, path: str, durable: bool) -> None:
     if path == MEMORY:
         _template().backup(database)  # Copying is cheaper than creating the tables.
         return
@@ -228,19 +345,40 @@ def _prepare(database: sqlite3.Connection, path: str, durable: bool) -> None:
         database.executescript(f"BEGIN; {_CREATE} COMMIT;")
     elif version < TABLES_VERSION:
         _upgrade(database)
+    else:
+        check_schema(database, path)
 
 
-def _upgrade(database: sqlite3.Connection) -> None:
+def _upgrade(database: Database) -> None:
     """Upgrade from schema version 1 or 2, leaving the existing data unchanged."""
     state = read_state(database)
+    if state.summaries is not None:
+        raise StoreDamaged("the store is damaged: its header names an older schema")
     database.executescript(f"BEGIN IMMEDIATE; {_TABLES_SINCE_3}")
     state = msgspec.structs.replace(state, keys_recorded_from=state.seq + 1)
-    database.execute("REPLACE INTO state VALUES (1, ?)", (msgspec.msgpack.encode(state),))
+    write_state(database, state)
     database.execute(f"PRAGMA user_version = {TABLES_VERSION}")
     database.execute("COMMIT")
 
 
-def add_indexes(database: sqlite3.Connection, state: StoreState) -> StoreState:
+def follow_protocol(database: Database) -> StoreState:
+    """Reload the state row, and add the tables and columns that its protocol version needs."""
+    database.reload()
+    state = database.state
+    needs_indexes = state.protocol >= Since.INDEXES and state.indexed_after is None
+    needs_checksums = state.protocol >= Since.ROW_CHECKSUMS and state.summaries is None
+    if needs_indexes or needs_checksums:
+        if not database.in_transaction:
+            database.execute("BEGIN IMMEDIATE")
+        if needs_indexes:
+            state = add_indexes(database, state)
+        if needs_checksums:
+            add_checksums(database, state)
+        database.reload()
+    return database.state
+
+
+def add_indexes(database: Database, state: StoreState) -> StoreState:
     """Add the tables of schema 5 in the open transaction, and return the new state row.
 
     No data is moved, so this takes constant time. Older keys and references stay in their tables.
@@ -248,76 +386,132 @@ def add_indexes(database: sqlite3.Connection, state: StoreState) -> StoreState:
     for statement in _TABLES_SINCE_5:
         database.execute(statement)
     state = msgspec.structs.replace(state, indexed_after=state.seq)
-    database.execute("REPLACE INTO state VALUES (1, ?)", (msgspec.msgpack.encode(state),))
+    write_state(database, state)
     return state
 
 
-class _SelfClosingConnection(sqlite3.Connection):
+def add_checksums(database: Database, state: StoreState) -> None:
+    """Move from schema 5 to 6 in the open transaction. The rows are converted later."""
+    for statement in _TABLES_SINCE_6:
+        database.execute(statement)
+    names = [table.name for table in database.tables()]
+    for name in ("state", *names):
+        _add_columns(database, name)
+    database.summaries = {name: Summary() for name in names}
+    write_state(database, state)
+
+
+def add_opening(database: Database) -> None:
+    """Create the table of opening balances in the open transaction."""
+    database.execute(OPENING_TABLE)
+    if database.summaries is not None:
+        _add_columns(database, "opening")
+        database.summaries["opening"] = Summary(complete=True)
+        vars(database).pop("opening", None)
+
+
+def _add_columns(database: Database, name: str) -> None:
+    if database.execute(f"SELECT 1 FROM {name} LIMIT 1").fetchone():
+        for column in _CHECK_COLUMNS:
+            database.execute(f"ALTER TABLE {name} ADD COLUMN {column}")
+        return
+    # Every new store comes here, and creating a table is several times faster than altering it.
+    select = (
+        "SELECT sql FROM sqlite_master WHERE tbl_name = ? AND sql <> '' ORDER BY type <> 'table'"
+    )
+    create, *indexes = [sql for (sql,) in database.execute(select, (name,))]
+    end_of_columns = r"(?=,\s+(PRIMARY KEY|UNIQUE) \(|\))"
+    create = re.sub(end_of_columns, f", {', '.join(_CHECK_COLUMNS)}", create, count=1)
+    for statement in (f"DROP TABLE {name}", create, *indexes):
+        database.execute(statement)
+
+
+class _SelfClosingConnection(Database):
     """An in-memory connection that closes itself when collected, avoiding a ResourceWarning."""
 
     def __del__(self) -> None:
         self.close()
 
 
-def _in_memory() -> sqlite3.Connection:
+def _in_memory() -> Database:
     return sqlite3.connect(
         MEMORY, isolation_level=None, check_same_thread=False, factory=_SelfClosingConnection
     )
 
 
-def _in_file(path: str) -> sqlite3.Connection:
-    return _with_full_syncs(sqlite3.connect(path, isolation_level=None, check_same_thread=False))
+def _in_file(path: str) -> Database:
+    return _with_full_syncs(
+        sqlite3.connect(path, isolation_level=None, check_same_thread=False, factory=Database)
+    )
 
 
-def _with_full_syncs(database: sqlite3.Connection) -> sqlite3.Connection:
+def _with_full_syncs(database: Database) -> Database:
     """Make this connection sync with `F_FULLFSYNC` on macOS. Other systems ignore the settings."""
     database.execute("PRAGMA fullfsync = ON")
     database.execute("PRAGMA checkpoint_fullfsync = ON")
     return database
 
 
-def _empty() -> sqlite3.Connection:
+def _empty() -> Database:
     database = _in_memory()
     database.executescript(_CREATE)
     return database
 
 
 @cache
-def _template() -> sqlite3.Connection:
+def _template() -> Database:
     """Return an empty in-memory store to copy from."""
     return _empty()
 
 
-def check_copy(database: sqlite3.Connection, name: str) -> None:
+def check_copy(database: Database, name: str) -> None:
     """Check that a store copied from another server is an intact file with the expected schema.
 
     This reads the whole file. Raises StorageError or sqlite3.Error.
     """
     if _checked_version(database, name) == 0:
         raise StorageError(f"{name} is empty")
-    (found,) = database.execute("PRAGMA quick_check(1)").fetchone()
+    (found,) = database.execute("PRAGMA integrity_check(1)").fetchone()
     if found != "ok":
         raise StoreDamaged(f"{name} is damaged: {found}")
-    # This runs in a worker thread, so it cannot use the event loop's template.
+    check_schema(database, name, exact=True)
+
+
+def check_schema(database: Database, name: str, *, exact: bool = False) -> None:
+    """Check the state row and the tables' definitions. With `exact`, there may be no others."""
+    state = read_state(database)
+    expected = _expected_definitions(
+        state.indexed_after is not None, state.summaries is not None, state.horizon.has_opening
+    )
+    found = _definitions(database)
+    if not expected <= found or (exact and expected != found):
+        raise StoreDamaged(f"{name} does not have the tables of an inventory store")
+
+
+@cache
+def _expected_definitions(indexes: bool, checksums: bool, opening: bool) -> frozenset[str]:
+    # This may run in a worker thread, so it cannot use the event loop's template.
     with closing(_empty()) as own:
-        state = read_state(database)
-        if state.indexed_after is not None:
+        if indexes:
             add_indexes(own, EMPTY_STATE)
-        if state.horizon.has_opening:
-            own.execute(OPENING_TABLE)
-        if _definitions(own) != _definitions(database):
-            raise StoreDamaged(f"{name} does not have the tables of an inventory store")
+        if checksums:
+            add_checksums(own, EMPTY_STATE)
+        if opening:
+            add_opening(own)
+        return _definitions(own)
 
 
-def _definitions(database: sqlite3.Connection) -> list[tuple[str, str, str]]:
-    return database.execute("SELECT type, name, sql FROM sqlite_master ORDER BY name").fetchall()
+def _definitions(database: Database) -> frozenset[str]:
+    """Return the schema without white space, in which versions of SQLite may differ."""
+    rows = database.execute("SELECT type, name, tbl_name, sql FROM sqlite_master").fetchall()
+    return frozenset("".join(":".join(map(str, row)).split()) for row in rows)
 
 
 class NewerSchema(StorageError):
     """The file was written by a later release, so this release cannot tell whether it is sound."""
 
 
-def _checked_version(database: sqlite3.Connection, path: str) -> int:
+def _checked_version(database: Database, path: str) -> int:
     """Validate and return the file's schema version, or return 0 if the file is empty."""
     (application,) = database.execute("PRAGMA application_id").fetchone()
     (version,) = database.execute("PRAGMA user_version").fetchone()
@@ -342,7 +536,7 @@ def _checked_version(database: sqlite3.Connection, path: str) -> int:
     return int(version)
 
 
-def open_reader(path: str, *, immutable: bool = False) -> sqlite3.Connection:
+def open_reader(path: str, *, immutable: bool = False) -> Database:
     """Open a read-only connection, on which each transaction sees one consistent state.
 
     Set `immutable` only if the file has no writer and no write-ahead log. SQLite then takes no
@@ -351,15 +545,18 @@ def open_reader(path: str, *, immutable: bool = False) -> sqlite3.Connection:
     return _connect(path, "mode=ro&immutable=1" if immutable else "mode=ro")
 
 
-def open_second(path: str) -> sqlite3.Connection:
+def open_second(path: str) -> Database:
     """Open a second read-write connection to an existing file. Raises StorageError."""
     return _with_full_syncs(_connect(path, "mode=rw"))
 
 
-def _connect(path: str, options: str) -> sqlite3.Connection:
+def _connect(path: str, options: str) -> Database:
     try:
         return sqlite3.connect(
-            f"file:{quote(os.path.abspath(path))}?{options}", uri=True, isolation_level=None
+            f"file:{quote(os.path.abspath(path))}?{options}",
+            uri=True,
+            isolation_level=None,
+            factory=Database,
         )
     except sqlite3.Error as error:
         raise StorageError(f"the store {path} cannot be read: {error}") from error

@@ -4,8 +4,8 @@ A snapshot is a SQLite file without a write-ahead log. It contains the catalog, 
 keys, sessions and their results, the log position and the voters. The server keeps applying
 commands while it makes a snapshot, but the snapshot contains only committed data.
 
-A received snapshot is verified before use. The checks cover its size, hash, file integrity, log
-position and state digest.
+A received snapshot is verified before use. It must match its header, and pass all checks of
+`distinv verify`, so that damage cannot spread from one server to another.
 """
 
 from __future__ import annotations
@@ -23,12 +23,13 @@ from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged
-from distinv.inventory.database.check import copy_problems
+from distinv.inventory.database.check import problems
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file import FileLock, replace_store, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import (
     MEMORY,
+    Database,
     StoreState,
     check_copy,
     open_reader,
@@ -163,7 +164,7 @@ def snapshot_of(data: bytes, state: StoreState) -> SnapshotBytes:
 
 
 def _copy(store: str, path: Path) -> None:
-    def copy(source: sqlite3.Connection) -> None:
+    def copy(source: Database) -> None:
         path.unlink(missing_ok=True)
         if _is_worth_compacting(source):
             _copy_compacted(source, path)
@@ -176,7 +177,7 @@ def _copy(store: str, path: Path) -> None:
     read_store(Path(store), copy)
 
 
-def _is_worth_compacting(database: sqlite3.Connection) -> bool:
+def _is_worth_compacting(database: Database) -> bool:
     """Return whether archiving has left over a quarter of the file unused."""
     (pages,) = database.execute("PRAGMA page_count").fetchone()
     (free,) = database.execute("PRAGMA freelist_count").fetchone()
@@ -184,7 +185,7 @@ def _is_worth_compacting(database: sqlite3.Connection) -> bool:
     return bool(has_archived and 4 * free > pages and sqlite3.sqlite_version_info >= _VACUUM_SINCE)
 
 
-def _copy_compacted(source: sqlite3.Connection, path: Path) -> None:
+def _copy_compacted(source: Database, path: Path) -> None:
     """Copy only the used pages. The statement reads one consistent state in its own transaction."""
     report("copying the store")
     source.execute("COMMIT")
@@ -229,8 +230,7 @@ def _measure(path: Path) -> tuple[int, bytes]:
 def verify_snapshot(incoming: Path, head: SnapshotHead) -> None:
     """Raise StorageError unless the file `incoming` is intact and matches `head`.
 
-    This takes about a second per 100,000 rows, so call it in a worker thread. The store may remain
-    in use.
+    This replays the whole history, so call it in a worker thread. The store may remain in use.
     """
     try:
         _check_size_and_hash(*_measure(incoming), head)
@@ -261,13 +261,13 @@ def install_snapshot(incoming: Path, store_path: Path) -> None:
         raise StorageError(f"the snapshot {incoming} cannot be installed: {error}") from error
 
 
-def load_snapshot(data: bytes, head: SnapshotHead) -> sqlite3.Connection:
+def load_snapshot(data: bytes, head: SnapshotHead) -> Database:
     """Verify a snapshot and load it as an in-memory database. Raises StorageError."""
     _check_size_and_hash(len(data), _digest(data), head)
     plain = bytearray(data)
     # An in-memory database cannot be in WAL mode; see sqlite3_deserialize.
     plain[_FORMAT_VERSIONS] = b"\1\1"
-    database = sqlite3.connect(MEMORY, isolation_level=None)
+    database = sqlite3.connect(MEMORY, isolation_level=None, factory=Database)
     try:
         try:
             _deserialize(database, bytes(plain))
@@ -284,7 +284,7 @@ _CAN_SERIALIZE = hasattr(sqlite3.Connection, "serialize")
 """Whether SQLite can serialize. Most builds before 3.36 cannot, and need a temporary file."""
 
 
-def serialize(database: sqlite3.Connection) -> bytes:
+def serialize(database: Database) -> bytes:
     """Return the file image of an in-memory database. Raises sqlite3.Error or OSError."""
     if _CAN_SERIALIZE:
         return database.serialize()
@@ -295,7 +295,7 @@ def serialize(database: sqlite3.Connection) -> bytes:
         return path.read_bytes()
 
 
-def _deserialize(database: sqlite3.Connection, data: bytes) -> None:
+def _deserialize(database: Database, data: bytes) -> None:
     if _CAN_SERIALIZE:
         database.deserialize(data)
         return
@@ -315,7 +315,7 @@ def _check_size_and_hash(size_bytes: int, digest: bytes, head: SnapshotHead) -> 
         raise StorageError("the snapshot was damaged in transit: its hash does not match")
 
 
-def _check(database: sqlite3.Connection, head: SnapshotHead) -> None:
+def _check(database: Database, head: SnapshotHead) -> None:
     try:
         check_copy(database, "the snapshot")
         state = read_state(database)
@@ -324,7 +324,7 @@ def _check(database: sqlite3.Connection, head: SnapshotHead) -> None:
                 f"the snapshot (entry {state.index}) does not match its header (entry "
                 f"{head.position.index}): the log position, time or voters differ"
             )
-        problem = next(copy_problems(database, state), None)
+        problem = next(problems(database), None)
         if problem is not None:
             raise StoreDamaged(f"the snapshot is inconsistent: {problem}")
     except SQLITE_ERRORS as error:

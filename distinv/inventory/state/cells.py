@@ -2,8 +2,8 @@
 
 Operations modify the cells. `tables.Tables` loads cells from the store and writes them back.
 
-The state digest is the sum of the hashes of all stored rows. A cell's `contribution` is the hash of
-its stored row, or 0 if it has none.
+The state digest is the sum of the hashes of all stored rows. A level's `contribution` is the hash
+of its stored row, or 0 if it has none.
 """
 
 from __future__ import annotations
@@ -30,11 +30,6 @@ def contribution_of(row: tuple[object, ...]) -> int:
     not forgery.
     """
     return int.from_bytes(blake2b(_encode(row), digest_size=16).digest(), "little")
-
-
-def contribution(*row: object) -> int:
-    """Like `contribution_of`, with the values as separate arguments."""
-    return contribution_of(row)
 
 
 NO_ATTRIBUTES: dict[str, AttributeValue] = {}
@@ -68,7 +63,6 @@ class ThresholdCell(_Cell):
         return ThresholdRow(self.sku, self.reorder_point, min(self.available, COUNT_MAX))
 
 
-UNCOUNTED = -1
 LOW = 1
 OUT = 2
 
@@ -85,11 +79,6 @@ class ItemCell(_Cell):
     live: bool = True
     """False once the item has been deleted, which tells cached levels to look the item up again."""
     threshold: ThresholdCell | None = None
-    contribution: int = 0
-    """The amount that this item's row adds to the state digest.
-
-    The value is `UNCOUNTED` until it is needed, because most items are only read.
-    """
 
     def row(self) -> ItemRow:
         return ItemRow(
@@ -111,7 +100,6 @@ class LocationCell(_Cell):
     stocked: int = 0
     """Number of levels at this location that have stock on hand."""
     live: bool = True
-    contribution: int = 0
 
     def row(self) -> LocationRow:
         return LocationRow(self.name, self.sellable, self.version)

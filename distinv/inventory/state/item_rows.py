@@ -9,17 +9,17 @@ empty code. In an upgraded store, each write extends it by some items, and a loo
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Any
 
 import msgspec
 
+from distinv.inventory.database.schema import Database
 from distinv.inventory.protocol.barcodes import codes_of, normal_form
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import AttributeValue
 
-SELECT_ITEMS = "SELECT sku, name, unit, scale, attributes, discontinued, version FROM items"
 _BARCODES = "\0barcodes"
 _COMPLETE = b""
 """Marks an index that covers all items. SQLite sorts a blob after every text."""
@@ -47,22 +47,37 @@ def stored_item(item: ItemRow) -> tuple[Any, ...]:
 class BarcodeIndex:
     __slots__ = ("_covered", "_database", "_exists")
 
-    def __init__(self, database: sqlite3.Connection, *, exists: bool) -> None:
+    def __init__(self, database: Database, *, exists: bool) -> None:
         """`exists` tells whether the store has the table, which schema 5 added."""
         self._database = database
         self._exists = exists
-        row = exists and database.execute("SELECT sku FROM barcodes WHERE code = ''").fetchone()
-        self._covered: str | bytes = row[0] if row else ""
+        try:
+            row = next(database.barcodes.scan(("",), ("",)), None) if exists else None
+        except Exception as error:
+            database.note_damage(error)
+            row = None
+        self._covered: str | bytes = row[1] if row else ""
+
+    def _covers(self, sku: str) -> bool:
+        return isinstance(self._covered, bytes) or sku <= self._covered
 
     def find(self, code: str) -> Iterator[ItemRow]:
         """Yield the written items that have a code, ordered by SKU."""
-        code, execute = normal_form(code), self._database.execute
+        code, database = normal_form(code), self._database
         if not code:
             return
-        if self._exists:
-            indexed = "SELECT sku FROM barcodes WHERE code = ? AND sku <= ?"
-            where = f"WHERE sku IN ({indexed}) ORDER BY sku"
-            yield from map(item_row, execute(f"{SELECT_ITEMS} {where}", (code, self._covered)))
+        for _, sku in database.barcodes.scan((code,), (code,)) if self._covered != "" else ():
+            if self._covers(sku) and (row := database.items.get(sku)):
+                yield item_row(row)
+        if self._covered != _COMPLETE:
+            yield from (
+                item for item in map(item_row, self._uncovered(code)) if code in _codes(item)
+            )
+
+    def _uncovered(self, code: str) -> Iterable[tuple[Any, ...]]:
+        """Return the items that the index does not cover, and that may have a code."""
+        if self._database.damage:
+            return self._database.items.after((self._covered,))
         # An attribute may be an integer, whose encoding does not contain its digits.
         digits = code.lstrip("0")
         number = (
@@ -70,32 +85,28 @@ class BarcodeIndex:
             if digits.isascii() and digits.isdigit() and len(digits) < 19
             else b"\xc1"
         )
-        rows = execute(
-            f"{SELECT_ITEMS} WHERE sku > ?"
-            " AND (instr(sku, ?) OR instr(attributes, ?) OR instr(attributes, ?)) ORDER BY sku",
-            (self._covered, digits, digits.encode(), number),
-        )
-        yield from (item for item in map(item_row, rows) if code in _codes(item))
+        where = "WHERE sku > ? AND (instr(sku, ?) OR instr(attributes, ?) OR instr(attributes, ?))"
+        values = self._covered, digits, digits.encode(), number
+        return self._database.items.select(f"{where} ORDER BY sku", *values)
 
-    def replace(self, skus: Iterable[str], items: Iterable[ItemRow]) -> None:
-        """Replace the entries of these SKUs with those of `items`, in the open transaction."""
+    def replace(self, before: Iterable[ItemRow], after: Iterable[ItemRow]) -> None:
+        """Replace the entries of some items, in the open transaction."""
         if self._exists:
-            delete = "DELETE FROM barcodes WHERE sku = ? AND code <> ''"
-            self._database.executemany(delete, [(sku,) for sku in skus])
-            rows = [(code, item.sku) for item in items for code in _codes(item)]
-            self._database.executemany("REPLACE INTO barcodes VALUES (?, ?)", rows)
+            rows = dict.fromkeys((code, item.sku) for item in after for code in _codes(item))
+            for row in [(code, item.sku) for item in before for code in _codes(item)]:
+                if row not in rows:
+                    self._database.barcodes.delete(row)
+            self._database.barcodes.put(rows)
 
     def extend(self) -> None:
         """Cover some more items, if any are left, in the open transaction."""
-        if not self._exists or self._covered == _COMPLETE:
+        if not self._exists or self._covered == _COMPLETE or self._database.damage:
             return
-        rows = self._database.execute(
-            f"{SELECT_ITEMS} WHERE sku > ? ORDER BY sku LIMIT ?", (self._covered, _INDEXED_AT_ONCE)
-        ).fetchall()
+        rows = list(islice(self._database.items.after((self._covered,)), _INDEXED_AT_ONCE))
         self.replace((), map(item_row, rows))
         self._covered = rows[-1][0] if len(rows) == _INDEXED_AT_ONCE else _COMPLETE
-        self._database.execute("DELETE FROM barcodes WHERE code = ''")
-        self._database.execute("INSERT INTO barcodes VALUES ('', ?)", (self._covered,))
+        self._database.barcodes.delete(("",))
+        self._database.barcodes.put([("", self._covered)])
 
     def problems(self) -> Iterator[str]:
         """Yield a description of each difference between the index and the items."""
@@ -103,7 +114,7 @@ class BarcodeIndex:
             return
         execute = self._database.execute
         entries = "FROM barcodes WHERE code <> '' AND sku"
-        for item in map(item_row, execute(f"{SELECT_ITEMS} WHERE sku <= ?", (self._covered,))):
+        for item in map(item_row, self._database.items.scan((), (self._covered,))):
             found = {code for (code,) in execute(f"SELECT code {entries} = ?", (item.sku,))}
             if found != set(_codes(item)):
                 yield f"the barcode index does not match item {item.sku!r}"

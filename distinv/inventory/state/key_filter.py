@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-import sqlite3
+from itertools import islice
 from zlib import crc32
+
+from distinv.inventory.database.schema import Database
 
 _BITS_MIN = 1 << 21
 _BITS_FOR_EACH = 32
@@ -13,7 +15,7 @@ _BITS_LEAST = 4
 (about 25%) and is rebuilt.
 """
 _READ_AT_ONCE = 2_000
-"""Keys read per step, which takes about two milliseconds."""
+"""Keys read per step, which takes about five milliseconds."""
 
 
 class _Bits:
@@ -46,9 +48,9 @@ class KeyFilter:
     eventually fills up and is rebuilt. The old filter stays in use until the new filter is loaded.
     """
 
-    __slots__ = ("_bits", "_database", "_next", "_read_from", "_read_to")
+    __slots__ = ("_added", "_bits", "_database", "_next", "_read_from")
 
-    def __init__(self, database: sqlite3.Connection, count: int) -> None:
+    def __init__(self, database: Database, count: int) -> None:
         """Start loading the filter from a table that holds `count` keys."""
         self._database = database
         self._bits: _Bits | None = None
@@ -56,9 +58,9 @@ class KeyFilter:
 
     def _begin(self, count: int) -> None:
         self._next: _Bits | None = _Bits(count)
-        self._read_from = 0
-        (self._read_to,) = self._database.execute("SELECT max(seq) FROM keys").fetchone()
-        if self._read_to is None:
+        self._read_from: tuple[str, ...] = ()
+        self._added = 0
+        if not self._database.keys.last_key():
             self._complete()
 
     def _complete(self) -> None:
@@ -70,6 +72,7 @@ class KeyFilter:
             self._bits.add(key)
         if self._next is not None:
             self._next.add(key)
+            self._added += 1
 
     def excludes(self, key: str) -> bool:
         """Return whether the key is certainly not in the table."""
@@ -84,11 +87,10 @@ class KeyFilter:
             if self._bits is not None and self._bits.room <= 0:
                 self._begin(count)
             return
-        rows = self._database.execute(
-            "SELECT seq, key FROM keys WHERE seq > ? AND seq <= ? ORDER BY seq LIMIT ?",
-            (self._read_from, self._read_to, _READ_AT_ONCE),
-        ).fetchall()
-        for self._read_from, key in rows:
-            self._next.add(key)
-        if len(rows) < _READ_AT_ONCE:
+        most, self._added = _READ_AT_ONCE + self._added, 0  # Loading must outpace the new keys.
+        rows = list(islice(self._database.keys.after(self._read_from), most))
+        for row in rows:
+            self._read_from = row[:1]
+            self._next.add(row[0])
+        if len(rows) < most:
             self._complete()

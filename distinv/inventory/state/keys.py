@@ -12,15 +12,13 @@ bounded number of rows, so that the first command after an idle week does not st
 
 from __future__ import annotations
 
-import sqlite3
 from typing import NamedTuple
 
 import msgspec
 
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import StoreState
-from distinv.inventory.state.cells import contribution
+from distinv.inventory.database.schema import Database, StoreState
 from distinv.inventory.state.key_filter import KeyFilter
 from distinv.inventory.state.ledger_index import expiry_cutoff, key_use
 from distinv.inventory.state.tables import Tables
@@ -45,7 +43,7 @@ class _KeyOfCommand(msgspec.Struct, array_like=True, gc=False):
 _decode_key = msgspec.msgpack.Decoder(_KeyOfCommand).decode
 
 
-def keys_forgotten_to(database: sqlite3.Connection, state: StoreState) -> int:
+def keys_forgotten_to(database: Database, state: StoreState) -> int:
     """Return the seq after which all keys are still stored.
 
     For older files that do not record this value, return the seq just before the oldest stored key.
@@ -64,10 +62,8 @@ class KeyTable:
         "_filter",
         "_index",
         "_limits",
-        "_read",
         "_tables",
         "count",
-        "digest_change",
         "due_us",
         "expired_us",
         "forgotten_to",
@@ -77,7 +73,6 @@ class KeyTable:
 
     def __init__(self, tables: Tables, limits: Limits, state: StoreState) -> None:
         self._database = database = tables.database
-        self._read = tables.read
         self._tables = tables
         self._limits = limits
         self._index = None if tables.ledger.index is None else tables.ledger.index.keys
@@ -88,8 +83,6 @@ class KeyTable:
             self.limit = KEYS_MAX_BEFORE_PROTOCOL_3
         self.count = state.keys
         """Number of stored keys, including overdue keys that have not been removed yet."""
-        self.digest_change = 0
-        """Pending change to the state digest."""
         self.new: dict[str, KeyRow] = {}
         self._due: KeyRow | None = None
         """The row that the last call to `get` found but ignored because it had expired, if any."""
@@ -105,8 +98,8 @@ class KeyTable:
 
     def screen(self, commands: list[bytes]) -> None:
         """Look up the keys of encoded commands together, so that `get` is quick for new keys."""
-        if self._index is None:
-            return
+        if self._index is None or self._database.damage:
+            return  # One damaged bucket must not fail the other commands.
         try:
             keys = [key for each in commands if (key := _decode_key(each).key)]
         except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -126,7 +119,8 @@ class KeyTable:
             return row
         row = self.new.get(key)
         if row is None and self.count and not self._filter.excludes(key):
-            fields = self._read("SELECT key, seq, time_us, hash FROM keys WHERE key = ?", (key,))
+            self._tables.begin_reads()
+            fields = self._database.keys.get(key)
             row = None if fields is None else KeyRow(*fields)
         if row is not None and (
             self._is_due(row.time_us, now_us) or row.seq <= self._tables.ledger.horizon.seq
@@ -168,7 +162,6 @@ class KeyTable:
         if self.count == 0:
             self.due_us = row.time_us + self._limits.keys_kept_us
         self.count += 1
-        self.digest_change += contribution("key", *row)
         self.new[row.key] = row
         self._filter.add(row.key)
 
@@ -179,23 +172,14 @@ class KeyTable:
         if not self.count:
             return
         self.write()
-        rows = self._database.execute("SELECT key, seq, time_us, hash FROM keys").fetchall()
-        for fields in rows:
-            row = KeyRow(*fields)
-            self.digest_change -= contribution("key", *row)
-            self.digest_change += contribution("key", row.key, row.seq, now_us, row.hash)
-        self._database.execute("UPDATE keys SET time_us = ?", (now_us,))
+        table = self._database.keys
+        table.put([(key, seq, now_us, payload) for key, seq, _, payload in table.scan()])
         self.due_us = now_us + self._limits.keys_kept_us
 
     def expire(self, now_us: int) -> None:
         """Remove up to `Limits.keys_forgotten` keys that are due."""
         self.write()
-        rows = self._database.execute(
-            "SELECT key, seq, time_us, hash FROM keys ORDER BY seq LIMIT ?",
-            (self._limits.keys_forgotten,),
-        ).fetchall()
-        for fields in rows:
-            row = KeyRow(*fields)
+        for row in self._oldest(self._limits.keys_forgotten):
             if not self._is_due(row.time_us, now_us):
                 break
             self._forget(row)
@@ -207,19 +191,22 @@ class KeyTable:
         if not self._database.in_transaction:
             self._database.execute("BEGIN IMMEDIATE")
         if self.new:
-            rows = sorted(self.new.values())
-            self._database.executemany("INSERT INTO keys VALUES (?, ?, ?, ?)", rows)
+            self._database.keys.put(self.new.values())
             self.new = {}
-        self._filter.read_more(self.count)
+        if not self._database.damage:
+            self._filter.read_more(self.count)
 
     def _forget(self, row: KeyRow) -> None:
-        self._database.execute("DELETE FROM keys WHERE key = ?", (row.key,))
+        self._database.keys.delete((row.key,))
         self.count -= 1
-        self.digest_change -= contribution("key", *row)
 
     def _is_due(self, time_us: int, now_us: int) -> bool:
         return time_us + self._limits.keys_kept_us <= now_us
 
     def _read_due(self) -> int:
-        row = self._database.execute("SELECT time_us FROM keys ORDER BY seq LIMIT 1").fetchone()
-        return _NEVER if row is None else int(row[0]) + self._limits.keys_kept_us
+        rows = self._oldest(1) if self.count else []
+        return rows[0].time_us + self._limits.keys_kept_us if rows else _NEVER
+
+    def _oldest(self, count: int) -> list[KeyRow]:
+        # A key that is missing here only stays stored for longer, because `get` checks its time.
+        return [KeyRow(*row) for row in self._database.keys.select("ORDER BY seq LIMIT ?", count)]

@@ -167,8 +167,8 @@ class _Chain:
         self._ledger = tables.ledger
         self._reader = tables.ledger.reader
         self._sku = sku
-        rows = tables.database.execute("SELECT location, chain FROM levels WHERE sku = ?", (sku,))
-        self._heads = {name: seq for name, seq in rows if location in (None, name)}
+        key = (sku,) if location is None else (sku, location)
+        self._heads = {row[1]: row[6] for row in tables.database.levels.scan(key, key)}
 
     def skip_to(self, last: int, most: int) -> bool:
         """Skip the records after the seq `last`.

@@ -10,7 +10,6 @@ Block boundaries are not replicated, so they may differ between servers.
 
 from __future__ import annotations
 
-import sqlite3
 import zlib
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
@@ -20,6 +19,7 @@ from typing import TypeAlias
 import msgspec
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.schema import Database
 from distinv.inventory.protocol.history import Record, decode_effects
 
 Row: TypeAlias = tuple[int, int, str, bytes]
@@ -36,7 +36,6 @@ _CONVERT_BYTES = 256 << 10
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Row]).decode
-_TAIL = "SELECT seq, time_us, actor, body FROM ledger"
 
 
 class LedgerReader:
@@ -48,10 +47,9 @@ class LedgerReader:
 
     __slots__ = ("_block", "_database", "_has_blocks", "blocks_read")
 
-    def __init__(self, database: sqlite3.Connection) -> None:
+    def __init__(self, database: Database) -> None:
         self._database = database
-        found = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'ledger_blocks'")
-        self._has_blocks = found.fetchone() is not None
+        self._has_blocks = database.state.indexed_after is not None
         self._block: list[Row] = []
         """The block that `record` read last."""
         self.blocks_read = 0
@@ -63,9 +61,9 @@ class LedgerReader:
         if not (block and block[0][0] <= seq <= block[-1][0]):
             found = self._has_blocks and self._block_with(seq)
             if not found:
-                row = self._database.execute(f"{_TAIL} WHERE seq = ?", (seq,)).fetchone()
+                row = self._database.ledger.get(seq)
                 return None if row is None else _record(row)
-            block = self._block = _inflate(*found)
+            block = self._block = inflate(*found)
             self.blocks_read += 1
         row = block[bisect_left(block, (seq,))]
         return _record(row) if row[0] == seq else None
@@ -96,29 +94,33 @@ class LedgerReader:
         self, first: int = FIRST_SEQ, last: int = LAST_SEQ, *, newest_first: bool = False
     ) -> Iterator[Row]:
         """Like `records`, but without decoding the effects."""
-        order = "DESC" if newest_first else "ASC"
-        between = f"WHERE seq BETWEEN ? AND ? ORDER BY seq {order}"
-        tail = self._database.execute(f"{_TAIL} {between}", (first, last))
+        tail = self._database.ledger.scan((first,), (last,), reverse=newest_first)
         if not self._has_blocks:
             return tail
-        end = self._block_with(last)
-        blocks = self._database.execute(
-            f"SELECT seq, body FROM ledger_blocks {between}", (first, end[0] if end else last)
-        )
+        blocks = self._blocks(first, last, newest_first)
         rows = (
             row
             for block in blocks
-            for row in _inflate(*block)[:: -1 if newest_first else 1]
+            for row in inflate(*block)[:: -1 if newest_first else 1]
             if first <= row[0] <= last
         )
         return chain(tail, rows) if newest_first else chain(rows, tail)
 
+    def _blocks(self, first: int, last: int, newest_first: bool) -> Iterator[tuple[int, bytes]]:
+        """Yield the blocks of a range. A block is read only when it is needed."""
+        table = self._database.ledger_blocks
+        if newest_first:
+            end = self._block_with(last)
+            yield from table.scan((first,), (end[0] if end else last,), reverse=True)
+            return
+        for block in table.scan((first,)):
+            yield block
+            if block[0] >= last:
+                return
+
     def _block_with(self, seq: int) -> tuple[int, bytes] | None:
         """Return the first block that ends at or after `seq`."""
-        block: tuple[int, bytes] | None = self._database.execute(
-            "SELECT seq, body FROM ledger_blocks WHERE seq >= ? ORDER BY seq LIMIT 1", (seq,)
-        ).fetchone()
-        return block
+        return next(self._database.ledger_blocks.scan((seq,)), None)
 
 
 class LedgerWriter:
@@ -126,7 +128,7 @@ class LedgerWriter:
 
     __slots__ = ("_block_rows", "_database", "_tail_bytes", "_tail_rows")
 
-    def __init__(self, database: sqlite3.Connection, block_rows: int) -> None:
+    def __init__(self, database: Database, block_rows: int) -> None:
         """`block_rows` is the number of rows per block, or 0 if the schema has no blocks."""
         self._database = database
         self._block_rows = block_rows
@@ -139,20 +141,21 @@ class LedgerWriter:
     def append(self, rows: list[Row]) -> None:
         self._tail_rows += len(rows)
         self._tail_bytes += sum([len(row[3]) for row in rows])
-        if self._block_rows and self._is_full(self._tail_rows, self._tail_bytes):
+        is_full = self._is_full(self._tail_rows, self._tail_bytes)
+        if is_full and self._block_rows and not self._database.damage:
             rows = self._write_blocks(rows)
-        self._database.executemany("INSERT INTO ledger VALUES (?, ?, ?, ?)", rows)
+        self._database.ledger.put(rows)
 
     def remove_until(self, seq: int) -> None:
         """Delete the rows up to and including `seq`."""
-        execute = self._database.execute
-        execute("DELETE FROM ledger_blocks WHERE seq <= ?", (seq,))
-        execute("DELETE FROM ledger WHERE seq <= ?", (seq,))
+        blocks = self._database.ledger_blocks
+        blocks.delete((), (seq,))
+        self._database.ledger.delete((), (seq,))
         self._tail_rows = self._block_rows
-        first = execute("SELECT seq, body FROM ledger_blocks ORDER BY seq LIMIT 1").fetchone()
-        if first is not None and (rows := _inflate(*first))[0][0] <= seq:
+        first = next(blocks.scan(), None)
+        if first is not None and (rows := inflate(*first))[0][0] <= seq:
             kept = _deflate([row for row in rows if row[0] > seq])
-            execute("REPLACE INTO ledger_blocks VALUES (?, ?)", (first[0], kept))
+            blocks.put([(first[0], kept)])
 
     def _is_full(self, rows: int, size: int) -> bool:
         return rows >= self._block_rows or size >= _BLOCK_BYTES
@@ -168,8 +171,8 @@ class LedgerWriter:
                 blocks.append((row[0], _deflate(rows[start:end])))
                 start, size = end, 0
         if blocks:
-            self._database.executemany("INSERT INTO ledger_blocks VALUES (?, ?)", blocks)
-            self._database.execute("DELETE FROM ledger WHERE seq <= ?", (blocks[-1][0],))
+            self._database.ledger_blocks.put(blocks)
+            self._database.ledger.delete((), blocks[-1][:1])
         if complete:
             self._tail_rows, self._tail_bytes = len(rows) - start, size
         return new[max(0, start - len(tail)) :]
@@ -182,7 +185,7 @@ class LedgerWriter:
         rows_left = max(_CONVERT_ROWS, self._block_rows) + len(new)
         bytes_left = _CONVERT_BYTES + sum([len(row[3]) for row in new])
         rows: list[Row] = []
-        for row in self._database.execute(f"{_TAIL} ORDER BY seq"):
+        for row in self._database.ledger.scan():
             if len(rows) == rows_left or bytes_left < 0:
                 return rows, False
             rows.append(row)
@@ -194,7 +197,7 @@ def _deflate(rows: Sequence[Row]) -> bytes:
     return zlib.compress(_encode(rows), 1)
 
 
-def _inflate(last_seq: int, body: bytes) -> list[Row]:
+def inflate(last_seq: int, body: bytes) -> list[Row]:
     try:
         inflater = zlib.decompressobj()
         rows = _decode(inflater.decompress(body, _INFLATED_BYTES_MAX))

@@ -20,18 +20,16 @@ the ledger, so neither hash collisions nor the timing of steps can affect an out
 from __future__ import annotations
 
 import mmap
-import sqlite3
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
-from functools import cache
 from hashlib import blake2b
 from itertools import chain
 from typing import ClassVar, TypeAlias
 
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.schema import Database
 from distinv.inventory.protocol.history import KeyUse, Record
-from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 
 SHARDS = 256
@@ -46,8 +44,6 @@ _REFRESHED_BUCKETS = 8
 """Number of buckets of the last tier for which a step rebuilds the filter."""
 _RUN_ENTRIES = 1_024
 """A run of the reference index ends with the command that brings it to this size."""
-_SCREENED_AT_ONCE = 64
-"""Maximum number of keys per SQL query. Each smaller power of two also has a cached statement."""
 _SAMPLE_GROUP = 32
 """One of this many seqs is sampled. `verify` expects the same samples, so never change them."""
 
@@ -62,16 +58,18 @@ def _hash(text: str, size: int) -> bytes:
 class HashIndex:
     """An index from texts to the seqs of the commands that use them."""
 
-    __slots__ = ("_buffer", "_database", "unlogged")
+    __slots__ = ("_buffer", "_database", "damage", "unlogged")
 
     HASH_BYTES: ClassVar[int]
     ENTRY_BYTES: ClassVar[int]
     _BUFFER_BITS: ClassVar[int]
 
-    def __init__(self, database: sqlite3.Connection) -> None:
+    def __init__(self, database: Database) -> None:
         self._database = database
         self._buffer: list[_Packed] = [b""] * (1 << self._BUFFER_BITS)
         """The entries in memory, by the first `_BUFFER_BITS` bits of their hashes."""
+        self.damage = ""
+        """The reason why the buffer could not be rebuilt. All lookups then fail."""
         self.unlogged: list[bytes] = []
         """The entries that were added since the last step."""
 
@@ -79,13 +77,15 @@ class HashIndex:
         """Yield the candidate seqs from `last` down to `first`."""
         digest = _hash(text, self.HASH_BYTES)
         # The entries in a shard are newer than the shard's entries in the table.
-        for packed in chain([self._buffered(digest)], self._stored(digest, first, last, "DESC")):
+        for packed in chain(
+            [self._buffered(digest)], self._stored(digest, first, last, reverse=True)
+        ):
             yield from self._search(packed, digest, first, last, newest_first=True)
 
     def oldest_first(self, text: str, first: int = 0, last: int = LAST_SEQ) -> Iterator[int]:
         """Yield the candidate seqs from `first` up to `last`."""
         digest = _hash(text, self.HASH_BYTES)
-        for packed in chain(self._stored(digest, first, last, "ASC"), [self._buffered(digest)]):
+        for packed in chain(self._stored(digest, first, last), [self._buffered(digest)]):
             yield from self._search(packed, digest, first, last, newest_first=False)
 
     def has(self, text: str, seq: int) -> bool:
@@ -96,13 +96,17 @@ class HashIndex:
 
     def _with_seq(self, digest: bytes, seq: int) -> bytes:
         """Return the table's packed entries among which this entry must be."""
-        return b"".join(self._stored(digest, seq, seq, "ASC"))
+        return b"".join(self._stored(digest, seq, seq))
 
     def _buffered(self, digest: bytes) -> _Packed:
+        if self.damage:
+            raise StoreDamaged(self.damage)
         return self._buffer[int.from_bytes(digest) >> 8 * self.HASH_BYTES - self._BUFFER_BITS]
 
-    def _stored(self, digest: bytes, first: int, last: int, order: str) -> Iterable[bytes]:
-        """Return the table's packed entries that may match, sorted by age in the SQL `order`."""
+    def _stored(
+        self, digest: bytes, first: int, last: int, reverse: bool = False
+    ) -> Iterable[bytes]:
+        """Return the table's packed entries that may match, the oldest first unless `reverse`."""
         raise NotImplementedError
 
     def _search(
@@ -164,7 +168,7 @@ class ReferenceIndex(HashIndex):
     HASH_BYTES = 4
     ENTRY_BYTES = HASH_BYTES + SEQ_BYTES
 
-    def __init__(self, database: sqlite3.Connection) -> None:
+    def __init__(self, database: Database) -> None:
         super().__init__(database)
         self.bytes_read = 0
         """Total size of the runs that lookups have read."""
@@ -187,26 +191,22 @@ class ReferenceIndex(HashIndex):
         shard += entry
         self._buffer[entry[0]] = shard
 
-    def _stored(self, digest: bytes, first: int, last: int, order: str) -> Iterable[bytes]:
-        (end,) = self._database.execute(
-            "SELECT min(last) FROM reference_index WHERE shard = ? AND last >= ?", (digest[0], last)
-        ).fetchone()
-        rows = self._database.execute(
-            "SELECT entries FROM reference_index WHERE shard = ? AND last BETWEEN ? AND ?"
-            f" ORDER BY last {order}",
-            (digest[0], first, end or last),
-        )
-        for (packed,) in rows:
+    def _stored(
+        self, digest: bytes, first: int, last: int, reverse: bool = False
+    ) -> Iterable[bytes]:
+        end = self._run_with(digest, last)
+        bounds = (digest[0], first), (digest[0], end[1] if end else last)
+        for _, _, packed in self._database.reference_index.scan(*bounds, reverse=reverse):
             self.bytes_read += len(packed)
             yield packed
 
     def _with_seq(self, digest: bytes, seq: int) -> bytes:
-        row = self._database.execute(
-            "SELECT entries FROM reference_index WHERE shard = ? AND last >= ?"
-            " ORDER BY last LIMIT 1",
-            (digest[0], seq),
-        ).fetchone()
-        return b"" if row is None else bytes(row[0])
+        run = self._run_with(digest, seq)
+        return run[2] if run else b""
+
+    def _run_with(self, digest: bytes, seq: int) -> tuple[int, int, bytes] | None:
+        """Return the first run of a hash's shard that ends at or after `seq`."""
+        return next(self._database.reference_index.scan((digest[0], seq), (digest[0],)), None)
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the table."""
@@ -215,17 +215,14 @@ class ReferenceIndex(HashIndex):
             full = min(start + _RUN_ENTRIES * self.ENTRY_BYTES, len(packed))
             last = self._seq_at(packed, full - self.ENTRY_BYTES)
             end = max(full, self._end_of(packed, last))
-            self._database.execute(
-                "REPLACE INTO reference_index VALUES (?, ?, ?)", (shard, last, packed[start:end])
-            )
+            self._database.reference_index.put([(shard, last, packed[start:end])])
             start = end
 
     def delete_until(self, last: int) -> None:
         """Delete the runs that end at or before the seq `last`."""
-        self._database.execute(
-            f"DELETE FROM reference_index WHERE shard IN {tuple(range(SHARDS))} AND last <= ?",
-            (last,),
-        )
+        table = self._database.reference_index
+        for run in table.select(f"WHERE shard IN {tuple(range(SHARDS))} AND last <= ?", last):
+            table.delete((run[0],), (run[0], last))
 
 
 class KeyIndex(HashIndex):
@@ -247,9 +244,9 @@ class KeyIndex(HashIndex):
     HASH_BYTES = 6
     ENTRY_BYTES = HASH_BYTES + SEQ_BYTES
 
-    def __init__(self, database: sqlite3.Connection) -> None:
+    def __init__(self, database: Database) -> None:
         super().__init__(database)
-        (last,) = database.execute("SELECT coalesce(max(bucket), 0) FROM key_index").fetchone()
+        last = max(database.key_index.last_key(), default=0)
         self.tiers = 1 + max(0, last.bit_length() - 1 - FIRST_TIER_BITS) // TIER_BITS
         """Number of tiers that may have entries."""
         # Unlike a bytearray, an anonymous mapping takes no memory until it is written.
@@ -269,12 +266,12 @@ class KeyIndex(HashIndex):
             if bits[(bit := int.from_bytes(digest) >> _FILTER_SHIFT) >> 3] >> (bit & 7) & 1
         ]
         found = {digest for digest in doubtful if digest in self._buffered(digest)}
-        for start in range(0, len(doubtful), _SCREENED_AT_ONCE):
-            some = doubtful[start : start + _SCREENED_AT_ONCE]
-            slots = 1 << (len(some) - 1).bit_length()
-            some += some[: slots - len(some)]
-            pairs = chain.from_iterable(zip(map(int.from_bytes, some), some, strict=True))
-            found.update(*self._database.execute(_select_stored(self.tiers, slots), list(pairs)))
+        for first, shift in map(_layout, range(self.tiers)) if doubtful else ():
+            buckets = [first + (int.from_bytes(digest) >> shift) for digest in doubtful]
+            rows = self._database.key_index.get_many(buckets)
+            for digest, bucket in zip(doubtful, buckets):
+                if bucket in rows and digest in rows[bucket][1]:
+                    found.add(digest)
         if found:
             self.new = {key: digest for key, digest in new.items() if digest not in found}
 
@@ -299,25 +296,21 @@ class KeyIndex(HashIndex):
         low, high = [each >> _layout(0)[1] for each in hashes]
         packed = self._buffer[low : high + 1]
         for first, shift in map(_layout, range(self.tiers)):
-            buckets = [first + (each >> shift) for each in hashes]
-            packed += [
-                row[0] for row in self._database.execute(f"SELECT entries {_RANGE}", buckets)
-            ]
+            bounds = [(first + (each >> shift),) for each in hashes]
+            packed += [row[1] for row in self._database.key_index.scan(*bounds)]
         bits[start : start + width] = bytes(width)
         for entry in self._unpack(b"".join(packed)):
             bit = int.from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
             bits[bit >> 3] |= 1 << (bit & 7)
 
-    def _stored(self, digest: bytes, first: int, last: int, order: str) -> Iterable[bytes]:
+    def _stored(
+        self, digest: bytes, first: int, last: int, reverse: bool = False
+    ) -> Iterable[bytes]:
         # Later tiers have older entries, and higher bucket numbers.
         number = int.from_bytes(digest)
         buckets = [first + (number >> shift) for first, shift in map(_layout, range(self.tiers))]
-        rows = self._database.execute(
-            f"SELECT entries FROM key_index WHERE bucket IN ({'?,' * (len(buckets) - 1)}?)"
-            f" ORDER BY -bucket {order}",
-            buckets,
-        )
-        return [packed for (packed,) in rows]
+        rows = map(self._database.key_index.get, sorted(buckets, reverse=not reverse))
+        return [row[1] for row in rows if row]
 
     def write_shard(self, shard: int) -> None:
         """Move one shard from memory into the first tier."""
@@ -342,8 +335,7 @@ class KeyIndex(HashIndex):
 
     def _take(self, buckets: tuple[int, int], expired_to: int) -> dict[int, bytes]:
         """Delete a range of buckets, and return the entries of each that have not expired."""
-        taken = dict(self._database.execute(f"SELECT bucket, entries {_RANGE}", buckets))
-        self._database.execute(f"DELETE {_RANGE}", buckets)
+        taken: dict[int, bytes] = dict(self._database.key_index.delete(buckets[:1], buckets[1:]))
         for bucket, packed in taken.items() if expired_to else ():
             if self._seq_at(packed, 0) <= expired_to:
                 taken[bucket] = packed[self._end_of(packed, expired_to) :]
@@ -356,12 +348,10 @@ class KeyIndex(HashIndex):
         merged = self._take(buckets, expired_to)
         for bucket, packed in new:
             merged[bucket] = merged.get(bucket, b"") + packed
-        rows = sorted([row for row in merged.items() if row[1]])
-        insert_rows(self._database, "REPLACE INTO key_index", rows)
+        self._database.key_index.put([row for row in merged.items() if row[1]])
 
 
 _FILTER_SHIFT = 8 * KeyIndex.HASH_BYTES - _FILTER_BITS
-_RANGE = "FROM key_index WHERE bucket BETWEEN ? AND ?"
 
 
 def _layout(tier: int) -> tuple[int, int]:
@@ -380,15 +370,6 @@ def _buckets(tier: int, number: int, ranges: int) -> tuple[int, int]:
     return first + number * width, first + (number + 1) * width - 1
 
 
-@cache
-def _select_stored(tiers: int, slots: int) -> str:
-    """Return SQL that selects the hashes that may be stored. It takes each as int and as bytes."""
-    pairs = ", ".join(["(?, ?)"] * slots)
-    bucket = "SELECT entries FROM key_index WHERE bucket = {} + (column1 >> {})"
-    probes = [f"instr(({bucket.format(*_layout(tier))}), column2)" for tier in range(tiers)]
-    return f"SELECT column2 FROM (VALUES {pairs}) WHERE {' OR '.join(probes)}"
-
-
 class LedgerIndex:
     """Both indexes, which cover the commands after the seq `indexed_after`."""
 
@@ -402,21 +383,28 @@ class LedgerIndex:
         "references",
     )
 
-    def __init__(self, database: sqlite3.Connection, indexed_after: int) -> None:
-        """Rebuild the shards in memory. Raises StoreDamaged if the store is damaged."""
+    def __init__(self, database: Database, indexed_after: int) -> None:
+        """Rebuild the shards in memory. If that meets damage, only lookups fail."""
         self._database = database
         self.indexed_after = indexed_after
         self.keys = KeyIndex(database)
         self.references = ReferenceIndex(database)
         self._expired_to = 0
         """A seq up to which all keys have expired. It is updated once per `SHARDS` steps."""
-        self._step, seq = 0, indexed_after
-        steps = database.execute("SELECT step, seq, keys, refs FROM index_steps ORDER BY step")
-        for self._step, seq, keys, references in steps:  # noqa: B007 (the last seq is used below)
-            self.keys.replay_step(self._step % SHARDS, keys)
-            self.references.replay_step(self._step % SHARDS, references)
+        self._step = 0
         self._rows = 0
         """Number of ledger rows written since the last step."""
+        try:
+            self._rebuild()
+        except Exception as error:
+            database.note_damage(error)
+            self.keys.damage = self.references.damage = str(error)
+
+    def _rebuild(self) -> None:
+        database, seq = self._database, self.indexed_after
+        for self._step, seq, keys, references in database.index_steps.scan():  # noqa: B007
+            self.keys.replay_step(self._step % SHARDS, keys)
+            self.references.replay_step(self._step % SHARDS, references)
         for record in LedgerReader(database).records(seq + 1):
             self._rows += 1
             if use := key_use(record):
@@ -433,15 +421,17 @@ class LedgerIndex:
         # A command can have many references, and the buffer must stay bounded then too. Allowing
         # a second entry per row keeps the samples from making steps more frequent.
         added = max(self._rows, len(self.references.unlogged) - self._rows)
-        steps = min(added // max(1, step_rows), SHARDS)
-        if not steps:
+        if steps := min(added // max(1, step_rows), SHARDS):
+            self.take_steps(steps, last_seq, expired_us)
+
+    def take_steps(self, steps: int, last_seq: int, expired_us: int) -> None:
+        """Store the new entries, so that rebuilding them no longer needs their ledger rows."""
+        if self._database.damage or not self._rows:
             return
         self._rows = 0
         for step in range(self._step + 1, self._step + 1 + steps):
-            self._database.execute(
-                "INSERT INTO index_steps VALUES (?, ?, ?, ?)",
-                (step, last_seq, b"".join(self.keys.unlogged), b"".join(self.references.unlogged)),
-            )
+            entries = b"".join(self.keys.unlogged), b"".join(self.references.unlogged)
+            self._database.index_steps.put([(step, last_seq, *entries)])
             self.keys.write_shard(step % SHARDS)
             self.references.write_shard(step % SHARDS)
             if step % SHARDS == 0:
@@ -451,7 +441,7 @@ class LedgerIndex:
             self.keys.refresh_filter(step)
         self._step += steps
         # Every shard has been written since these steps, so their entries are in the tables.
-        self._database.execute("DELETE FROM index_steps WHERE step <= ?", (self._step - SHARDS,))
+        self._database.index_steps.delete((), (self._step - SHARDS,))
 
 
 def expiry_cutoff(now_us: int, limits: Limits) -> int:

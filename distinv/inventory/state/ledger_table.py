@@ -6,22 +6,21 @@ memory. Watchers can therefore be served without reading the database or forcing
 
 from __future__ import annotations
 
-import sqlite3
 from bisect import bisect_right
 from collections.abc import Iterator
 from heapq import merge
 from itertools import chain, islice
 from operator import itemgetter
 from typing import Any, TypeAlias
+from zlib import crc32
 
 import msgspec
 
 from distinv.config import Limits
-from distinv.inventory.database.schema import StoreState
+from distinv.inventory.database.schema import Database, StoreState
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Record, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import row_checksum
-from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter
 from distinv.inventory.state.ledger_index import (
     LedgerIndex,
@@ -42,6 +41,7 @@ Line: TypeAlias = tuple[int, int, int, str, bytes]
 _encode = msgspec.msgpack.Encoder().encode
 _COMMAND = itemgetter(0, 2, 3, 4)
 _EXPIRY = itemgetter(0, 1, 2, 4)
+_BODY = itemgetter(4)
 _SAMPLES_TRIED = 16
 """Number of index entries to try for a level. An entry may belong to a text with the same hash."""
 
@@ -72,14 +72,15 @@ class LedgerTable:
         "_reversed",
         "_writer",
         "_written",
-        "digest_change",
+        "digest",
         "horizon",
         "index",
+        "last_row",
         "new",
         "reader",
     )
 
-    def __init__(self, database: sqlite3.Connection, limits: Limits, state: StoreState) -> None:
+    def __init__(self, database: Database, limits: Limits, state: StoreState) -> None:
         self._database = database
         self._limits = limits
         after, seq = state.indexed_after, state.seq
@@ -89,8 +90,8 @@ class LedgerTable:
         self.reader = LedgerReader(database)
         """Reader of the rows that have been written."""
         self._writer = LedgerWriter(database, 0 if after is None else limits.ledger_block_rows)
-        self.digest_change = 0
-        """Pending change to the state digest."""
+        self.digest, self.last_row = state.history_digest, state.last_row
+        """The fields of the state row, as of the last write."""
         self.new: list[Line] = []
         self._new_expiries = False
         """Whether `new` contains any expiry rows."""
@@ -100,10 +101,7 @@ class LedgerTable:
         self._reversed: dict[int, int] = {}
         self._former_units: dict[str, list[tuple[bytes, int]]] = {}
         """Unwritten (key, seq) pairs, by SKU."""
-        (expired,) = database.execute(
-            "SELECT coalesce(max(number), 0) FROM expiries WHERE seq = ?", (seq,)
-        ).fetchone()
-        self._expired: HistoryPosition = (seq, expired)
+        self._expired: HistoryPosition = database.expiries.last_key() or (0, 0)
         """Position of the last expiry row."""
 
     def end(self, seq: int) -> HistoryPosition:
@@ -146,10 +144,8 @@ class LedgerTable:
         known = self._reversed.get(seq)
         if known is not None:
             return known
-        row = self._database.execute(
-            "SELECT by_seq FROM reversals WHERE seq = ?", (seq,)
-        ).fetchone()
-        return None if row is None else int(row[0])
+        row = self._database.reversals.get(seq)
+        return None if row is None else int(row[1])
 
     def mark_reversed(self, seq: int, by: int) -> None:
         self._reversed[seq] = by
@@ -173,24 +169,18 @@ class LedgerTable:
         seq `since` on.
         """
         own = former_unit_key(sku, unit, scale)
-        if any(key != own and seq >= since for key, seq in self._former_units.get(sku, ())):
-            return True
-        row = self._database.execute(
-            "SELECT 1 FROM ledger_references"
-            " WHERE reference BETWEEN ? AND ? AND reference <> ? AND seq >= ? LIMIT 1",
-            (f"{sku}\0".encode(), f"{sku}\1".encode(), own, since),
-        ).fetchone()
-        return row is not None
+        changes = chain(self._former_units.get(sku, ()), self._written_units(sku))
+        return any(key != own and seq >= since for key, seq in changes)
+
+    def _written_units(self, sku: str) -> Iterator[tuple[bytes, int]]:
+        """Iterate over the written (key, seq) pairs of an item's former units."""
+        return self._database.ledger_references.scan((f"{sku}\0".encode(),), (f"{sku}\1".encode(),))
 
     def former_item(self, sku: str, seq: int) -> ItemRow | None:
         """Return the unit and scale that an item had at `seq`, if a later written command changed
         them or deleted the item. The row has a name only if that command deleted the item.
         """
-        rows = self._database.execute(
-            "SELECT seq, reference FROM ledger_references"
-            " WHERE reference BETWEEN ? AND ? AND seq > ? ORDER BY seq",
-            (f"{sku}\0".encode(), f"{sku}\1".encode(), seq),
-        ).fetchall()
+        rows = sorted([(at, key) for key, at in self._written_units(sku) if at > seq])
         record = self.reader.record(rows[0][0]) if rows else None
         if record is None:
             return None
@@ -241,12 +231,9 @@ class LedgerTable:
         self, reference: str, first: int, last: int, *, newest_first: bool = False
     ) -> Iterator[int]:
         """Iterate over the seqs of the written commands that may have this reference."""
-        rows = self._database.execute(
-            "SELECT seq FROM ledger_references WHERE reference = ? AND seq BETWEEN ? AND ?"
-            f" ORDER BY seq {'DESC' if newest_first else 'ASC'}",
-            (reference, first, last),
-        )
-        older = (seq for (seq,) in rows)
+        table = self._database.ledger_references
+        rows = table.scan((reference, first), (reference, last), reverse=newest_first)
+        older = (seq for _, seq in rows)
         if self.index is None:
             return older
         if newest_first:
@@ -261,13 +248,12 @@ class LedgerTable:
         for lines in (self.new, self._written):
             if at := bisect_right(lines, position, key=_position_of):
                 return row_checksum(lines[at - 1][2], lines[at - 1][4])
+        if self.last_row is not None and position >= self.last_row[:2]:
+            return self.last_row[2]
         rows = islice(self.reader.rows(last=position[0], newest_first=True), 1)
         commands = [(seq, 0, time_us, body) for seq, time_us, _, body in rows]
-        expiries = self._database.execute(
-            "SELECT seq, number, time_us, body FROM expiries WHERE (seq, number) <= (?, ?)"
-            " ORDER BY seq DESC, number DESC LIMIT 1",
-            position,
-        )
+        first = commands[0][:1] if commands else ()
+        expiries = islice(self._database.expiries.scan(first, position, reverse=True), 1)
         last = max([*commands, *expiries], default=None)
         return self.horizon.checksum if last is None else row_checksum(*last[2:])
 
@@ -285,10 +271,9 @@ class LedgerTable:
             (seq, 0, time_us, actor, body)
             for seq, time_us, actor, body in self.reader.rows(min(position[0] + 1, LAST_SEQ))
         )
-        expiries = self._database.execute(
-            "SELECT seq, number, time_us, '', body FROM expiries WHERE (seq, number) > (?, ?)"
-            " ORDER BY seq, number",
-            position,
+        expiries = (
+            (seq, number, time_us, "", body)
+            for seq, number, time_us, body in self._database.expiries.after(position)
         )
         return merge(commands, expiries, key=_position_of)
 
@@ -298,10 +283,9 @@ class LedgerTable:
         """Delete the written rows up to `end`. `references` are their (reference, seq) pairs."""
         self._writer.remove_until(end[0])
         self.reader = LedgerReader(self._database)  # Its cached block may contain deleted rows.
-        self._database.execute("DELETE FROM expiries WHERE (seq, number) <= (?, ?)", end)
-        self._database.executemany(
-            "DELETE FROM ledger_references WHERE reference = ? AND seq = ?", references
-        )
+        self._database.expiries.delete((), end)
+        for row in references:
+            self._database.ledger_references.delete(row)
         assert self.index is not None, "only protocol 3 can archive"
         self.index.references.delete_until(end[0])
 
@@ -309,11 +293,13 @@ class LedgerTable:
         """Write the new rows in the open transaction."""
         if not self.new:
             return
-        execute = self._database.executemany
-        commands = self.new
+        database, commands = self._database, self.new
+        if database.summaries is not None:
+            self.digest = crc32(b"".join(map(_BODY, commands)), self.digest)
+            seq, number, time_us, _, body = commands[-1]
+            self.last_row = seq, number, row_checksum(time_us, body)
         if self._new_expiries:
-            expiries = map(_EXPIRY, [line for line in self.new if line[1]])
-            execute("INSERT INTO expiries VALUES (?, ?, ?, ?)", expiries)
+            database.expiries.put(map(_EXPIRY, [line for line in self.new if line[1]]))
             commands = [line for line in self.new if not line[1]]
             self._new_expiries = False
         self._writer.append(list(map(_COMMAND, commands)))
@@ -325,11 +311,9 @@ class LedgerTable:
             self._references += chain.from_iterable(self._former_units.values())
             self._former_units = {}
         if self._references:
-            execute("INSERT OR IGNORE INTO ledger_references VALUES (?, ?)", self._references)
+            database.ledger_references.put(self._references)
             self._references = []
         if self._reversed:
-            rows = sorted(self._reversed.items())
-            execute("INSERT INTO reversals VALUES (?, ?)", rows)
-            self.digest_change += sum(contribution("reversals", *row) for row in rows)
+            database.reversals.put(self._reversed.items())
             self._reversed = {}
         self._written, self.new = self.new, []

@@ -55,9 +55,5 @@ def _last_row_at(tables: Tables, time_us: int, last_seq: int) -> Pin:
     seq = max(ledger.horizon.seq, ledger.reader.first_seq_at(time_us + 1, last_seq) - 1)
     # Expiries can also follow the rejected commands before the next ledger row.
     following = next(ledger.reader.rows(seq + 1), (LAST_SEQ,))[0]
-    expiry = tables.database.execute(
-        "SELECT seq, number FROM expiries WHERE seq >= ? AND seq < ? AND time_us <= ?"
-        " ORDER BY seq DESC, number DESC LIMIT 1",
-        (seq, following, time_us),
-    ).fetchone()
-    return Pin(*(expiry or (seq, 0)))
+    expiries = tables.database.expiries.scan((seq,), (following - 1,), reverse=True)
+    return next((Pin(*row[:2]) for row in expiries if row[2] <= time_us), Pin(seq, 0))

@@ -6,7 +6,6 @@ until it is archived, like a ledger row. Ids are assigned in order and never reu
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
@@ -14,11 +13,10 @@ import msgspec
 from msgspec.structs import astuple
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.table import Row, Table
 from distinv.inventory.protocol.compatibility import PROTOCOL_2_FIELDS, in_protocol_2
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.inventory.protocol.rejections import Reason
-from distinv.inventory.state.bulk import insert_rows
-from distinv.inventory.state.cells import contribution
 from distinv.inventory.state.horizon import NO_HORIZON
 
 R = TypeVar("R", ReservationRow, CountRow)
@@ -49,40 +47,26 @@ class NumberedTable(Generic[R]):
 
     __slots__ = (
         "_closed_state",
-        "_database",
         "_decode",
-        "_name",
-        "_written",
         "changed",
-        "digest_change",
         "horizon",
         "last",
         "live",
+        "table",
     )
 
-    def __init__(
-        self,
-        database: sqlite3.Connection,
-        name: str,
-        kind: type[R],
-        closed_state: int,
-    ) -> None:
-        """Load the table `name`. Rows with a state of `closed_state` or higher are closed."""
-        self._database = database
-        self._name = name
+    def __init__(self, table: Table, kind: type[R], closed_state: int) -> None:
+        """Load the open rows. Rows with a state of `closed_state` or higher are closed."""
+        self.table = table
         self._closed_state = closed_state
         self._decode: Callable[[bytes], R] = msgspec.msgpack.Decoder(kind).decode
-        self.digest_change = 0
-        """Amount to add to the state digest at the next write."""
-        self.live: dict[int, R] = {
-            row.id: row for row in self.read(f"WHERE state < {closed_state}")
-        }
+        found = map(self.decoded, table.select(f"WHERE state < {closed_state}"))
+        self.live: dict[int, R] = {row.id: row for row in found if row.state < closed_state}
         """Open rows by id. The order is arbitrary, so sort wherever the order affects a result."""
         self.changed: dict[int, R] = {}
         """Rows that have not been written yet."""
-        (self.last,) = database.execute(f"SELECT coalesce(max(id), 0) FROM {name}").fetchone()
+        self.last: int = max(table.last_key(), default=0)
         """The last id that was assigned."""
-        self._written: int = self.last
         self.horizon = NO_HORIZON
 
     def get(self, number: int) -> R | None:
@@ -90,12 +74,12 @@ class NumberedTable(Generic[R]):
         row = self.live.get(number)
         if row is not None or number > self.last:
             return row
-        row = self.changed.get(number) or next(self.read("WHERE id = ?", number), None)
+        row = self.changed.get(number) or self.read(number)
         return None if row is None or self.horizon.covers(row) else row
 
     def missing(self, number: int) -> tuple[Reason, *tuple[int, ...]]:
         """Return the reason and its values for rejecting an id that `get` does not find."""
-        unknown, archived = _MISSING[self._name]
+        unknown, archived = _MISSING[self.table.name]
         if self.horizon.seq and number <= self.last:
             return archived, number, self.horizon.seq
         return unknown, number
@@ -119,31 +103,23 @@ class NumberedTable(Generic[R]):
 
     def write(self) -> None:
         """Write the changed rows in the open transaction."""
-        if not self.changed:
-            return
-        name = self._name
-        rows = []
-        for number, row in sorted(self.changed.items()):
-            if number <= self._written:
-                select = f"SELECT id, state, body FROM {name} WHERE id = ?"
-                (old,) = self._database.execute(select, (number,))
-                self.digest_change -= contribution(name, *old)
-            rows.append((number, row.state, encode_row(row)))
-            self.digest_change += contribution(name, *rows[-1])
-        insert_rows(self._database, f"REPLACE INTO {name}", rows)
+        self.table.put([(row.id, row.state, encode_row(row)) for row in self.changed.values()])
         self.changed = {}
-        self._written = self.last
 
-    def read(self, where: str, *values: object) -> Iterator[R]:
-        """Yield the rows that match an SQL clause, including archived rows that are still stored.
+    def read(self, number: int) -> R | None:
+        """Return a written row, even if it is archived."""
+        row = self.table.get(number)
+        return None if row is None else self.decoded(row)
 
-        Raises StoreDamaged for a damaged row.
-        """
-        rows = self._database.execute(f"SELECT id, body FROM {self._name} {where}", values)
-        for number, body in rows:
-            try:
-                yield self._decode(body)
-            except (msgspec.MsgspecError, ValueError) as error:
-                raise StoreDamaged(
-                    f"the store is damaged: row {number} of {self._name} cannot be read: {error}"
-                ) from error
+    def after(self, number: int | None, *, reverse: bool = False) -> Iterator[R]:
+        """Iterate over the written rows beyond an id, including those that are archived."""
+        key = () if number is None else (number,)
+        return map(self.decoded, self.table.after(key, reverse=reverse))
+
+    def decoded(self, row: Row) -> R:
+        try:
+            return self._decode(row[2])
+        except (msgspec.MsgspecError, TypeError, ValueError) as error:
+            raise StoreDamaged(
+                f"the store is damaged: row {row[0]} of {self.table.name} cannot be read: {error}"
+            ) from error

@@ -35,7 +35,6 @@ Key: TypeAlias = tuple[str, str]
 _Lines: TypeAlias = dict[Key, list[tuple[LineEffect, bool]]]
 """The lines of a history row by level, each with a flag that is true for a stock movement."""
 
-SELECT_LEVELS = "SELECT sku, location, on_hand, reserved, committed, version, chain FROM levels"
 _LOOKUP_COST = 10
 """Cost of an SQL query or of decoding a row, as the equivalent number of scanned rows."""
 _BLOCK_COST = 40
@@ -61,9 +60,7 @@ class Past:
 
     def level(self, query: PastLevelQuery) -> PastLevels:
         key = query.sku, query.location
-        row = self._tables.database.execute(
-            f"{SELECT_LEVELS} WHERE sku = ? AND location = ?", key
-        ).fetchone()
+        row = self._tables.database.levels.get(*key)
         if row is None:
             if self._ledger.former_item(query.sku, self._position[0]) is None:
                 self._tables.item(query.sku)
@@ -74,7 +71,7 @@ class Past:
         return self._result((found,), None)
 
     def page(self, query: PastLevelListQuery, rows: Iterable[tuple[Any, ...]]) -> PastLevels:
-        """List the levels in `rows`, which come from `SELECT_LEVELS`."""
+        """List the levels in `rows`, which come from the table `levels`."""
         listing = query.listing
         if listing.location is not None and not query.pins:
             self._check_location(listing.location)
@@ -211,7 +208,7 @@ class Past:
     ) -> Iterator[list[tuple[LineEffect, bool]]]:
         """Yield the level's lines in each row of a seq up to the number `last`, newest first."""
         if last != 0:
-            yield from self._expiries(key, seq, f"AND number <= {last or 1 << 62:d}", "DESC")
+            yield from self._expiries(key, seq, last, reverse=True)
         if lines := self._command(seq).get(key):
             yield lines
 
@@ -223,15 +220,13 @@ class Past:
         return self._rows[seq, 0]
 
     def _expiries(
-        self, key: Key, seq: int, where: str = "", order: str = "ASC"
+        self, key: Key, seq: int, last: int | None = None, *, reverse: bool = False
     ) -> Iterator[list[tuple[LineEffect, bool]]]:
         self._cost += _LOOKUP_COST
-        rows = self._tables.database.execute(
-            f"SELECT number, body FROM expiries WHERE seq = ? {where} ORDER BY number {order}",
-            (seq,),
-        )
+        end = (seq,) if last is None else (seq, last)
+        rows = self._tables.database.expiries.scan((seq,), end, reverse=reverse)
         encoded = _encode(key[0]) + _encode(key[1])
-        for number, body in rows:
+        for _, number, _, body in rows:
             self._cost += 1 + len(body) // _BYTES_PER_COST
             if encoded in body:
                 if (seq, number) not in self._rows:

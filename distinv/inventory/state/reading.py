@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
-from itertools import islice
-from typing import Any, TypeVar
+from itertools import islice, takewhile
+from typing import Any
 
 import msgspec
 
@@ -18,6 +17,7 @@ from distinv.errors import (
     UnknownItem,
     lost_seq,
 )
+from distinv.inventory.database.table import Row, Table
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.inventory.protocol.declarations import QUERIES, require_all
 from distinv.inventory.protocol.history import replayed_outcome
@@ -75,15 +75,13 @@ from distinv.inventory.protocol.queries import (
 from distinv.inventory.protocol.rejections import error_of
 from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import stock_digest
-from distinv.inventory.state.item_rows import SELECT_ITEMS, item_row
+from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
 from distinv.inventory.state.moments import pin_of
 from distinv.inventory.state.numbering import Skip, count_back, is_lost
-from distinv.inventory.state.past_levels import SELECT_LEVELS, Past
+from distinv.inventory.state.past_levels import Past
 from distinv.inventory.state.tables import Tables
-
-Listed = TypeVar("Listed", ItemRow, LevelRow)
 
 
 class Reader:
@@ -181,73 +179,53 @@ class Reader:
 
     def items(self, query: ItemListQuery) -> Items:
         self._tables.write()
-        where, values = _sku_range(query.prefix, query.after)
-        rows = self._tables.database.execute(
-            f"{SELECT_ITEMS} WHERE {' AND '.join(where)} ORDER BY sku LIMIT ?",
-            (*values, query.limit + 1),
-        )
+        rows = _listed(self._tables.database.items, query.prefix, query.after)
         listed, more = _take_page(
-            (item_row(row) for row in rows), query.limit, self._limits.page_bytes, _item_bytes
+            (item_row(row) for row in rows), query.limit, self._limits.page_bytes
         )
         return Items(self.seq, listed, listed[-1].sku if more else None)
 
     def barcode(self, query: BarcodeQuery) -> Items:
         self._tables.write()
         found, limits = self._tables.barcodes.find(query.code), self._limits
-        return Items(
-            self.seq, _take_page(found, limits.page_rows, limits.page_bytes, _item_bytes)[0]
-        )
+        return Items(self.seq, _take_page(found, limits.page_rows, limits.page_bytes)[0])
 
     def level_list(self, query: LevelListQuery) -> Levels:
         """List levels. The page may be short, as at most `Limits.page_scan_rows` are scanned."""
-        self._tables.write()
-        where, values = _level_range(query)
-        keep = ["i.sku IS NOT NULL", "p.name IS NOT NULL"]
-        wanted: list[object] = []
-        if query.location is not None:
-            self._tables.location(query.location)
-            keep, wanted = [*keep, "l.location = ?"], [query.location]
-        if query.below is not None:
-            keep = [*keep, f"{self._tables.available_sql} < ?"]
-            wanted = [*wanted, query.below]
-        scanned = self._limits.page_scan_rows
-        # Without a filter almost every row is listed, so there is no need to scan and sort more
-        # than a page.
-        if not wanted:
-            scanned = min(scanned, query.limit + 1)
-        scan = f"FROM levels WHERE {' AND '.join(where)} ORDER BY sku, location"
-        rows = self._tables.database.execute(
-            "SELECT l.sku, l.location, l.on_hand, l.reserved, l.committed, l.version,"
-            f" {'waiting(l.sku, l.location)' if self._tables.backorders.units else 0}"
-            f" FROM (SELECT * {scan} LIMIT ?) l"
-            " LEFT JOIN items i ON i.sku = l.sku LEFT JOIN locations p ON p.name = l.location"
-            f" WHERE {' AND '.join(keep)} ORDER BY l.sku, l.location LIMIT ?",
-            (*values, scanned, *wanted, query.limit + 1),
-        )
-        listed, more = _take_page(
-            (LevelRow(*row) for row in rows),
-            query.limit,
-            self._limits.page_bytes,
-            _level_bytes,
-        )
-        if more:
-            return Levels(self.seq, listed, (listed[-1].sku, listed[-1].location))
-        end = self._tables.database.execute(
-            f"SELECT sku, location {scan} LIMIT 1 OFFSET ?", (*values, scanned - 1)
-        ).fetchone()
-        return Levels(self.seq, listed, end)
+        tables, location, below = self._tables, query.location, query.below
+        tables.write()
+        if location is not None:
+            tables.location(location)
+        most = self._limits.page_scan_rows
+        if location is None and below is None:
+            most = min(most, query.limit + 1)
+        listed: list[LevelRow] = []
+        room_bytes, waiting = self._limits.page_bytes, tables.backorders.units
+        for scanned, row in enumerate(
+            _listed(tables.database.levels, query.prefix, query.after), 1
+        ):
+            if (
+                location in (None, row[1])
+                and (below is None or tables.available_in(row) < below)
+                # Only an empty level can belong to a deleted item or location.
+                and (row[2] or (tables.find_location(row[1]) and tables.database.items.get(row[0])))
+            ):
+                if len(listed) == query.limit or (listed and room_bytes <= 0):
+                    return Levels(self.seq, tuple(listed), (listed[-1].sku, listed[-1].location))
+                fields: Row = (*row[:6], waiting.get(row[:2], 0))
+                listed.append(LevelRow(*fields))
+                room_bytes -= 4 * (len(row[0]) + len(row[1])) + 50
+            if scanned == most:
+                return Levels(self.seq, tuple(listed), row[:2])
+        return Levels(self.seq, tuple(listed))
 
     def past_level(self, query: PastLevelQuery) -> PastLevels:
         return self._past(query).level(query)
 
     def past_level_list(self, query: PastLevelListQuery) -> PastLevels:
         past = self._past(query)
-        where, values = _level_range(query.listing)
-        rows = self._tables.database.execute(
-            f"{SELECT_LEVELS} WHERE {' AND '.join(where)} ORDER BY sku, location", values
-        )
-        with closing(rows):
-            return past.page(query, rows)
+        rows = _listed(self._tables.database.levels, query.listing.prefix, query.listing.after)
+        return past.page(query, rows)
 
     def _past(self, query: PastLevelQuery | PastLevelListQuery) -> Past:
         self._tables.write()
@@ -286,8 +264,10 @@ class Reader:
             return Reservations(self.seq, (row,))
         self._tables.write()
         numbers = None if query.reference is None else self._ids_for_reference(query.reference)
-        if numbers is None:
-            found = self._scan_reservations(query)
+        if numbers is None and query.state is not None and query.state < State.FULFILLED:
+            found = self._numbered(rows.live, query)
+        elif numbers is None:
+            found = rows.after(query.after, reverse=query.newest_first)
         else:
             found = self._numbered(numbers, query)
         listed: list[ReservationRow] = []
@@ -306,14 +286,6 @@ class Reader:
                 return Reservations(self.seq, tuple(listed), row.id)
         return Reservations(self.seq, tuple(listed))
 
-    def _scan_reservations(self, query: ReservationsQuery) -> Iterator[ReservationRow]:
-        order, beyond = ("DESC", "<") if query.newest_first else ("ASC", ">")
-        where = f"WHERE id {beyond} ?"
-        if query.state is not None and query.state < State.FULFILLED:
-            where += f" AND state < {State.FULFILLED:d}"  # This matches a partial index.
-        after = query.after if query.after is not None else query.newest_first * NUMBER_MAX
-        return self._tables.reservations.rows.read(f"{where} ORDER BY id {order}", after)
-
     def _ids_for_reference(self, reference: str) -> set[int] | None:
         """Return the ids of reservations that may have this reference, according to the ledger's
         index. Some of them may be archived.
@@ -327,24 +299,26 @@ class Reader:
         seqs = list(islice(candidates, most + 1))
         # The index lacks the reservations that removed commands created. Only those that were still
         # open remain in the table, so `Limits.reservations_max` bounds this scan.
-        older = self._tables.database.execute(
-            "SELECT id FROM reservations WHERE id <= ? AND instr(body, ?) LIMIT ?",
-            (removed_id, msgspec.msgpack.encode(reference), most + 1),
-        ).fetchall()
+        rows = self._tables.database.reservations.scan((), (removed_id,)) if removed_id else ()
+        encoded = msgspec.msgpack.encode(reference)
+        older = list(islice((number for number, _, body in rows if encoded in body), most + 1))
         if len(seqs) + len(older) > most:
             return None
-        return {number for (number,) in older} | {
+        return set(older) | {
             effect.subject.id
             for record in filter(None, map(ledger.reader.record, seqs))
             for effect in record.effects
             if isinstance(effect.subject, ReservationRow) and effect.subject.id > removed_id
         }
 
-    def _numbered(self, numbers: set[int], query: ReservationsQuery) -> Iterator[ReservationRow]:
+    def _numbered(
+        self, numbers: Iterable[int], query: ReservationsQuery
+    ) -> Iterator[ReservationRow]:
+        rows = self._tables.reservations.rows
         for number in sorted(numbers, reverse=query.newest_first):
             after = query.after
             if after is None or (number < after if query.newest_first else number > after):
-                row = next(self._tables.reservations.rows.read("WHERE id = ?", number), None)
+                row = rows.live.get(number) or rows.read(number)
                 if row is None:
                     raise StoreDamaged(f"the store is damaged: reservation {number} is missing")
                 yield row
@@ -357,7 +331,7 @@ class Reader:
                 raise error_of(*counts.missing(query.id))
             return Counts(self.seq, (row,))
         self._tables.write()
-        found = counts.read("WHERE id > ? ORDER BY id LIMIT ?", query.after or 0, query.limit + 1)
+        found = islice(counts.after(query.after), query.limit + 1)
         rows = tuple(msgspec.structs.replace(row, lines=()) for row in found)
         listed = rows[: query.limit]
         remaining = tuple(row for row in listed if not counts.horizon.covers(row))
@@ -365,13 +339,12 @@ class Reader:
 
     def low_stock(self, query: LowStockQuery) -> LowStocks:
         self._tables.write()
-        where, values = _sku_range(query.prefix, query.after)
-        low = "" if isinstance(query, ReorderPointsQuery) else "signals > 0 AND "
-        rows = self._tables.database.execute(
-            "SELECT sku, reorder_point FROM thresholds"
-            f" WHERE {low}{' AND '.join(where)} ORDER BY sku LIMIT ?",
-            (*values, query.limit + 1),
-        ).fetchall()
+        database, low_only = self._tables.database, not isinstance(query, ReorderPointsQuery)
+        found = _listed(database.thresholds, query.prefix, query.after)
+        if low_only and database.summaries is not None:
+            low = _listed(database.low_items, query.prefix, query.after)
+            found = filter(None, (database.thresholds.get(sku) for (sku,) in low))
+        rows = list(islice((row[:2] for row in found if row[2] or not low_only), query.limit + 1))
         listed = rows[: query.limit]
         return LowStocks(
             self.seq,
@@ -455,23 +428,21 @@ _HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
 }
 require_all(QUERIES, _HANDLERS, "add a method to Reader and to _HANDLERS in state/reading.py")
 
-NUMBER_MAX = 2**63 - 1
-
 
 def _take_page(
-    rows: Iterable[Listed], limit: int, room_bytes: int, size: Callable[[Any], int]
-) -> tuple[tuple[Listed, ...], bool]:
+    rows: Iterable[ItemRow], limit: int, room_bytes: int
+) -> tuple[tuple[ItemRow, ...], bool]:
     """Return one page of rows, and whether more rows remain.
 
     The page ends after `limit` rows, or once its size reaches `room_bytes`. The size limit never
     excludes the first row.
     """
-    listed: list[Listed] = []
+    listed: list[ItemRow] = []
     for row in rows:
         if len(listed) == limit or (listed and room_bytes <= 0):
             return tuple(listed), True
         listed.append(row)
-        room_bytes -= size(row)
+        room_bytes -= _item_bytes(row)
     return tuple(listed), False
 
 
@@ -480,34 +451,8 @@ def _item_bytes(row: ItemRow) -> int:
     return 4 * (len(row.sku) + len(row.name) + values + sum(map(len, row.barcodes))) + 50
 
 
-def _level_bytes(row: LevelRow) -> int:
-    return 4 * (len(row.sku) + len(row.location)) + 50
-
-
-def _sku_range(prefix: str, after: str | None = None) -> tuple[list[str], list[object]]:
-    """Return SQL conditions and values for SKUs that start with `prefix` and follow `after`."""
-    bounds = {"sku >= ?": prefix, "sku < ?": prefix_end(prefix), "sku > ?": after}
-    where = [condition for condition, value in bounds.items() if value is not None]
-    return where, [bounds[condition] for condition in where]
-
-
-def _level_range(query: LevelListQuery) -> tuple[list[str], list[object]]:
-    """Return SQL conditions and values for the levels that a listing has yet to scan."""
-    where, values = _sku_range(query.prefix)
-    if query.after is None:
-        return where, values
-    return [*where, "(sku, location) > (?, ?)"], [*values, *query.after]
-
-
-def prefix_end(prefix: str) -> str | None:
-    """Return the exclusive upper bound for strings that start with `prefix`, or None if
-    unbounded.
-    """
-    while prefix:
-        code = ord(prefix[-1]) + 1
-        if code == 0xD800:
-            code = 0xE000  # Skip the surrogates, which are not valid text.
-        if code <= 0x10FFFF:
-            return prefix[:-1] + chr(code)
-        prefix = prefix[:-1]
-    return None
+def _listed(table: Table, prefix: str, after: str | tuple[str, str] | None) -> Iterator[Row]:
+    """Iterate over the rows whose SKUs start with `prefix`, and whose keys follow `after`."""
+    cursor = (after,) if isinstance(after, str) else after or ()
+    rows = table.after(cursor) if cursor >= (prefix,) else table.scan((prefix,))
+    return takewhile(lambda row: row[0].startswith(prefix), rows) if prefix else rows

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import sqlite3
 from heapq import heapify, heappop, heappush
 
 import msgspec
 
+from distinv.inventory.database.schema import Database
 from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
 
@@ -17,9 +17,9 @@ _SLACK = 1_000
 class ReservationTable:
     __slots__ = ("deadlines", "lines", "rows")
 
-    def __init__(self, database: sqlite3.Connection) -> None:
+    def __init__(self, database: Database) -> None:
         self.rows = NumberedTable(
-            database, "reservations", ReservationRow, closed_state=State.FULFILLED
+            database.reservations, ReservationRow, closed_state=State.FULFILLED
         )
         self.deadlines: list[tuple[int, int]] = []
         """Heap of (deadline, id) for every held reservation. It may also contain stale entries."""

@@ -1,44 +1,36 @@
-"""Storage of session rows, and their contribution to the state digest."""
+"""Storage of session rows."""
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable, Iterator
 
 from distinv.core.sessions import Session, decode_session, encode_session
-from distinv.inventory.state.cells import contribution
+from distinv.inventory.database.schema import Database
 
 
 class SessionRows:
-    def __init__(self, database: sqlite3.Connection) -> None:
-        self._database = database
-        self._contributions: dict[int, int] = {}
-        """Hash of each stored session row, by session id. Used to update the state digest."""
+    def __init__(self, database: Database) -> None:
+        self._table = database.sessions
+        self._hashes: dict[int, int] = {}
+        """Hash of each stored session row, by session id. It saves reading a row to replace it."""
 
     def read(self) -> Iterator[Session]:
         """Yield all stored sessions; call this only once. Raises msgspec.DecodeError."""
-        for session, body in self._database.execute("SELECT id, body FROM sessions"):
-            self._contributions[session] = contribution("session", session, body)
+        for session, body in self._table.scan():
+            self._hashes[session] = self._table.hash_of((session, body))
             yield decode_session(session, body)
 
-    def write(self, changed: Iterable[tuple[int, Session | None]]) -> int:
-        """Write the changed sessions, and return the change to the digest.
-
-        If a session's state is None, its row is deleted.
-        """
-        contributions, change = self._contributions, 0
-        put, gone = [], []
+    def write(self, changed: Iterable[tuple[int, Session | None]]) -> None:
+        """Write the changed sessions. If a session's state is None, its row is deleted."""
+        table, hashes, known = self._table, self._hashes, {}
         for session, state in changed:
-            change -= contributions.pop(session, 0)
             if state is None:
-                gone.append((session,))
-                continue
-            body = encode_session(state)
-            contributions[session] = contribution("session", session, body)
-            change += contributions[session]
-            put.append((session, body))
-        if gone:
-            self._database.executemany("DELETE FROM sessions WHERE id = ?", gone)
-        if put:
-            self._database.executemany("REPLACE INTO sessions VALUES (?, ?)", put)
-        return change
+                hashes.pop(session, None)
+                table.delete((session,))
+            elif session in hashes:
+                known[session] = encode_session(state)
+            else:
+                row = session, encode_session(state)
+                hashes[session] = table.hash_of(row)
+                table.put([row])
+        hashes.update(zip(known, table.update([*known.items()], [hashes[each] for each in known])))

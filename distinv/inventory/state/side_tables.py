@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sqlite3
 from typing import NamedTuple, TypeAlias
 
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.state.cells import contribution
+from distinv.inventory.database.schema import Database
 
 Quantities: TypeAlias = tuple[tuple[str, str, int], ...]
 """Lines as (sku, location, quantity)."""
@@ -40,12 +39,11 @@ class LastCount(NamedTuple):
 
 
 class LastCounts:
-    __slots__ = ("_database", "changed", "digest_change")
+    __slots__ = ("_table", "changed")
 
-    def __init__(self, database: sqlite3.Connection) -> None:
-        self._database = database
+    def __init__(self, database: Database) -> None:
+        self._table = database.last_counts
         self.changed: dict[tuple[str, str], LastCount | None] = {}
-        self.digest_change = 0
 
     def get(self, key: tuple[str, str]) -> LastCount | None:
         """Return the last count of a (sku, location) pair."""
@@ -55,21 +53,15 @@ class LastCounts:
         self.changed[key] = count
 
     def _stored(self, key: tuple[str, str]) -> LastCount | None:
-        row = self._database.execute(
-            "SELECT * FROM last_counts WHERE sku = ? AND location = ?", key
-        ).fetchone()
+        row = self._table.get(*key)
         return None if row is None else LastCount(*row[2:])
 
     def write(self) -> None:
         """Write the changes in the open transaction."""
-        execute = self._database.execute
         for key, count in self.changed.items():
-            if (old := self._stored(key)) is not None:
-                self.digest_change -= contribution("last_counts", *key, *old)
-                execute("DELETE FROM last_counts WHERE sku = ? AND location = ?", key)
-            if count is not None:
-                self.digest_change += contribution("last_counts", *key, *count)
-                execute("INSERT INTO last_counts VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (*key, *count))
+            if count is None:
+                self._table.delete(key)
+        self._table.put((*key, *count) for key, count in self.changed.items() if count is not None)
         self.changed = {}
 
 
@@ -80,23 +72,20 @@ class PartialReversals:
     `restore --until` can delete them together with the commands that added them.
     """
 
-    __slots__ = ("_database", "changed", "digest_change")
+    __slots__ = ("_table", "changed")
 
-    def __init__(self, database: sqlite3.Connection) -> None:
-        self._database = database
+    def __init__(self, database: Database) -> None:
+        self._table = database.partial_reversals
         self.changed: dict[int, dict[int, Quantities]] = {}
         """The unwritten totals, by reversed seq and then by reversing seq."""
-        self.digest_change = 0
 
     def get(self, seq: int) -> Quantities:
         """Return the units of the command at `seq` that have been reversed so far."""
         if rows := self.changed.get(seq):
             return next(reversed(rows.values()))
-        row = self._database.execute(
-            "SELECT body FROM partial_reversals WHERE seq = ? ORDER BY by_seq DESC LIMIT 1", (seq,)
-        ).fetchone()
+        row = next(self._table.scan((seq,), (seq,), reverse=True), None)
         try:
-            return () if row is None else decode_quantities(row[0])
+            return () if row is None else decode_quantities(row[2])
         except (msgspec.MsgspecError, TypeError, ValueError) as error:
             message = f"the store is damaged: a reversal of seq {seq} cannot be read: {error}"
             raise StoreDamaged(message) from error
@@ -113,7 +102,5 @@ class PartialReversals:
         """Write the new rows in the open transaction."""
         for seq, rows in self.changed.items():
             for by_seq, lines in rows.items():
-                row = seq, by_seq, msgspec.msgpack.encode(lines)
-                self.digest_change += contribution("partial_reversals", *row)
-                self._database.execute("INSERT INTO partial_reversals VALUES (?, ?, ?)", row)
+                self._table.put([(seq, by_seq, msgspec.msgpack.encode(lines))])
         self.changed = {}

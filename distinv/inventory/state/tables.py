@@ -7,30 +7,28 @@ changes.
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Collection, Iterable, Iterator
+from itertools import islice
 from operator import attrgetter
 from sys import intern
-from typing import Any, Protocol, TypeAlias
+from typing import Any, TypeAlias
 
 from distinv.config import Limits
-from distinv.inventory.database.schema import StoreState
+from distinv.errors import StoreDamaged
+from distinv.inventory.database.schema import Database, StoreState
+from distinv.inventory.database.table import Row
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
 from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.state.backorders import Backorders
-from distinv.inventory.state.bulk import insert_rows
 from distinv.inventory.state.cells import (
     DIGEST_MODULUS,
     LOW,
     NO_ATTRIBUTES,
     OUT,
-    UNCOUNTED,
     ItemCell,
     LevelCell,
     LocationCell,
-    contribution,
-    contribution_of,
 )
 from distinv.inventory.state.item_rows import BarcodeIndex, item_row, stored_item
 from distinv.inventory.state.ledger_table import LedgerTable
@@ -41,33 +39,18 @@ from distinv.inventory.state.thresholds import Thresholds
 from distinv.model import MAIN
 from distinv.wire.versions import Since
 
-_SELECT_LEVEL = (
-    "SELECT on_hand, reserved, committed, version, chain FROM levels WHERE sku = ? AND location = ?"
-)
-_SELECT_ITEM = (
-    "SELECT name, unit, scale, attributes, discontinued, version FROM items WHERE sku = ?"
-)
-_SELECT_BOTH = """
-    SELECT name, unit, scale, attributes, discontinued, i.version,
-        on_hand, reserved, committed, l.version, chain
-    FROM items i LEFT JOIN levels l ON l.sku = i.sku AND l.location = ? WHERE i.sku = ?"""
+_SELECT_BOTH = "SELECT * FROM items i, levels l WHERE i.sku = ? AND l.sku = i.sku AND location = ?"
+_ITEM_COLUMNS = 9
 CROSSED_AT_ONCE = 1_000
 """Number of threshold signals that fit into one ledger row."""
-_SELECT_CROSSED = f"""
-    SELECT t.sku FROM thresholds t LEFT JOIN levels l ON l.sku = t.sku
-    LEFT JOIN locations p ON p.name = l.location
-    WHERE t.sku > ?
-    GROUP BY t.sku
-    HAVING {LOW} * (total({{available}} * sellable) <= reorder_point)
-         + {OUT} * (total({{available}} * sellable) <= 0) <> signals
-    ORDER BY t.sku LIMIT {CROSSED_AT_ONCE}
-"""
-"""SQL query that finds the items that are due for a new stock signal."""
 _FREED_AT_ONCE = 10_000
 """Number of evicted cells to free per flush. Freeing all of them at once would stall the event
 loop.
 """
 _level_key = attrgetter("item.sku", "location.name")
+_level_row = attrgetter(
+    "item.sku", "location.name", "on_hand", "reserved", "committed", "version", "chain"
+)
 
 Shift: TypeAlias = tuple[LevelCell, int, int, int]
 """A level and the amounts to add to its `on_hand`, `reserved` and `committed`."""
@@ -81,16 +64,12 @@ Nested dicts are used because tuple keys would add about 40 ms to each garbage c
 _NONE: dict[str, LevelCell] = {}
 
 
-class _Written(Protocol):
-    digest_change: int
-
-    def write(self) -> None: ...
-
-
 class Tables:
     """All inventory state except sessions and idempotency keys."""
 
     __slots__ = (
+        "_digest_sum",
+        "_digested",
         "_dirty_items",
         "_dirty_levels",
         "_dirty_locations",
@@ -108,7 +87,6 @@ class Tables:
         "barcodes",
         "counts",
         "database",
-        "digest_sum",
         "last_counts",
         "ledger",
         "partial_reversals",
@@ -116,21 +94,21 @@ class Tables:
         "thresholds",
     )
 
-    def __init__(self, database: sqlite3.Connection, limits: Limits, state: StoreState) -> None:
+    def __init__(self, database: Database, limits: Limits, state: StoreState) -> None:
         self.database = database
         self.ledger = LedgerTable(database, limits, state)
         self.thresholds = Thresholds(database, self.sellable)
         self.reservations = ReservationTable(database)
-        self.counts = NumberedTable(database, "counts", CountRow, closed_state=CountState.APPLIED)
+        self.counts = NumberedTable(database.counts, CountRow, closed_state=CountState.APPLIED)
         self.backorders = Backorders(self.reservations.rows.live.values())
-        waiting = self.backorders.units
-        database.create_function("waiting", 2, lambda *key: waiting.get(key, 0))
+        if state.open_rows not in (None, self.open_rows):
+            raise StoreDamaged("the store is damaged: an open reservation or stocktake is missing")
         self.barcodes = BarcodeIndex(database, exists=state.indexed_after is not None)
         self.last_counts = LastCounts(database)
         self.partial_reversals = PartialReversals(database)
         self._links_versions = state.protocol >= Since.ORDERS
-        self.digest_sum = int.from_bytes(state.digest_sum, "big")
-        """Sum of the digest contributions of all rows, modulo `DIGEST_MODULUS`."""
+        self._digest_sum = int.from_bytes(state.digest_sum, "big")
+        self._digested = [table for table in database.tables() if table.label]
         self._limits = limits
         self._items: dict[str, ItemCell | None] = {}
         """Recently used items. None marks a deleted item whose row is still in the database."""
@@ -154,6 +132,16 @@ class Tables:
         writes.
         """
         self._load_locations()
+
+    @property
+    def digest_sum(self) -> bytes:
+        """Sum of the hashes of all written rows that the state digest covers."""
+        total = self._digest_sum + sum([table.digest_change for table in self._digested])
+        return (total % DIGEST_MODULUS).to_bytes(16, "big")
+
+    @property
+    def open_rows(self) -> tuple[int, int]:
+        return len(self.reservations.rows.live), len(self.counts.live)
 
     # --- finding cells ------------------------------------------------------------------------
 
@@ -241,25 +229,18 @@ class Tables:
 
         Cached cells take precedence over database rows. Deleted locations are skipped.
         """
-        rows = self.database.execute(
-            f"SELECT location, on_hand, {self.available_sql} FROM levels l WHERE sku = ?", (sku,)
-        )
-        written = {location: counts for location, *counts in rows}
+        written = {row[1]: row for row in self.database.levels.scan((sku,), (sku,))}
         for name, location_cell in self._locations.items():
             cell = self._levels.get(name, _NONE).get(sku)
             if cell is not None:
                 yield location_cell, cell.on_hand, cell.available
             elif name in written:
-                on_hand, available = written[name]
-                yield location_cell, on_hand, available
+                yield location_cell, written[name][2], self.available_in(written[name])
 
-    @property
-    def available_sql(self) -> str:
-        """An SQL expression for the available units in a row of `levels l`."""
-        free = "l.on_hand - l.reserved - l.committed"
-        if not self.backorders.units:
-            return f"({free})"
-        return f"max(0, {free} - waiting(l.sku, l.location))"
+    def available_in(self, row: Row) -> int:
+        """Return the available units in a row of `levels`."""
+        surplus: int = row[2] - row[3] - row[4] - self.backorders.units.get(row[:2], 0)
+        return max(0, surplus)
 
     def find_crossed(self, after: str = "") -> str:
         """Find the items that need a stock signal after a location's `sellable` flag has changed.
@@ -270,21 +251,35 @@ class Tables:
         """
         self.thresholds.locations_changed = False
         self.write()
-        rows = self.database.execute(
-            _SELECT_CROSSED.format(available=self.available_sql), (after,)
-        ).fetchall()
-        for (sku,) in rows:
+        skus = list(islice(self._crossed(after), CROSSED_AT_ONCE))
+        for sku in skus:
             item = self.find_item(sku)
             if item is not None and item.threshold is not None:
                 self.thresholds.shift(item.threshold, 0)
-        return rows[-1][0] if len(rows) == CROSSED_AT_ONCE else ""
+        return skus[-1] if len(skus) == CROSSED_AT_ONCE else ""
+
+    def _crossed(self, after: str) -> Iterator[str]:
+        """Yield the SKUs whose written stock does not match their last signals."""
+        sellable = {name for name, cell in self._locations.items() if cell.sellable}
+        level: Row | None = ("",)
+        for sku, reorder_point, signals in self.database.thresholds.after((after,)):
+            if level is not None and level[0] < sku:
+                levels = self.database.levels.scan((sku,))
+                level = next(levels, None)
+            available = 0.0  # Earlier releases add floats, and all servers must agree.
+            while level is not None and level[0] == sku:
+                available += self.available_in(level) * (level[1] in sellable)
+                level = next(levels, None)
+            if LOW * (available <= reorder_point) + OUT * (available <= 0) != signals:
+                yield sku
 
     def _load_item(self, sku: str) -> ItemCell | None:
-        row = self.read(_SELECT_ITEM, (sku,))
+        self.begin_reads()
+        row = self.database.items.get(sku)
         return None if row is None else self._item_of(sku, row)
 
-    def _item_of(self, sku: str, row: tuple[Any, ...]) -> ItemCell:
-        item = item_row((sku, *row))
+    def _item_of(self, sku: str, row: Row) -> ItemCell:
+        item = item_row(row)
         return ItemCell(
             sku,
             item.name,
@@ -295,57 +290,47 @@ class Tables:
             item.version,
             item.barcodes,
             threshold=self.thresholds.load(sku),
-            contribution=UNCOUNTED,
         )
 
-    def _load_both(self, sku: str, location: str) -> tuple[Any, ...] | None:
+    def _load_both(self, sku: str, location: str) -> Row | None:
         """Load an uncached item and its level at `location` with a single SQL query.
 
-        Cache the item and return the level's row. Return None if the item is already cached or does
-        not exist.
+        Cache the item and return the level's row. None does not prove that either is absent.
         """
-        if sku in self._items or sku in self._old_items:
+        database = self.database
+        if sku in self._items or sku in self._old_items or database.summaries is None:
             return None
-        row = self.read(_SELECT_BOTH, (location, sku))
-        if row is None:
+        self.begin_reads()
+        both = database.execute(_SELECT_BOTH, (sku, location)).fetchone() or ()
+        item, level = both[:_ITEM_COLUMNS], both[_ITEM_COLUMNS:]
+        if level[:2] != (sku, location) or item[0] != sku:
             return None
-        self._items[sku] = self._item_of(sku, row[:6])
-        return row[6:]
+        self._items[sku] = self._item_of(sku, database.items.checked(item))
+        return database.levels.checked(level)
 
-    def _load_level(
-        self, item: ItemCell, location: LocationCell, row: tuple[Any, ...] | None
-    ) -> LevelCell:
-        """Load a level, using `row` if the caller has already fetched it.
-
-        A `row` whose values are all None means that the level is not in the database.
-        """
+    def _load_level(self, item: ItemCell, location: LocationCell, row: Row | None) -> LevelCell:
+        """Load a level, using `row` if the caller has already fetched it."""
         cell = LevelCell(item, location)
         cell.waiting = self.backorders.units.get((item.sku, location.name), 0)
-        row = row or self.read(_SELECT_LEVEL, (item.sku, location.name))
-        if row is not None and row[0] is not None:
-            cell.on_hand, cell.reserved, cell.committed, cell.version, cell.chain = row
-            cell.contribution = contribution("level", item.sku, location.name, *row)
+        if row is None:
+            self.begin_reads()
+            row = self.database.levels.get(item.sku, location.name)
+        if row is not None:
+            _, _, cell.on_hand, cell.reserved, cell.committed, cell.version, cell.chain = row
+            cell.contribution = self.database.levels.hash_of(row)
         return cell
 
     def _load_locations(self) -> None:
-        rows = self.database.execute("SELECT name, sellable, version, stocked FROM locations")
-        for name, sellable, version, stocked in rows:
-            cell = self._locations[name] = LocationCell(name, bool(sellable), version, stocked)
-            cell.contribution = contribution("location", name, sellable, version, stocked)
+        for name, sellable, version, stocked in self.database.locations.scan():
+            self._locations[name] = LocationCell(name, bool(sellable), version, stocked)
         if MAIN not in self._locations:
             self.add_location(LocationCell(MAIN, True, 0))
 
-    def read(self, select: str, key: tuple[str, ...]) -> tuple[Any, ...] | None:
-        """Fetch one row. All reads for an entry share one transaction; see `end_reads`."""
-        if not self.database.in_transaction:
-            self.begin_reads()
-        row: tuple[Any, ...] | None = self.database.execute(select, key).fetchone()
-        return row
-
     def begin_reads(self) -> None:
-        """Begin the transaction that `end_reads` ends. No transaction may be open."""
-        self.database.execute("BEGIN")
-        self._reads_since = self.database.total_changes
+        """Begin the transaction that `end_reads` ends, unless a transaction is open."""
+        if not self.database.in_transaction:
+            self.database.execute("BEGIN")
+            self._reads_since = self.database.total_changes
 
     def end_reads(self) -> None:
         """End the current transaction if it was only used for reading.
@@ -437,9 +422,6 @@ class Tables:
 
     def change_item(self, cell: ItemCell) -> None:
         """Mark a new or modified item cell as dirty."""
-        other = self._dirty_items.get(cell.sku)
-        if other is not None:
-            cell.contribution = other.contribution
         self._items[cell.sku] = self._dirty_items[cell.sku] = cell
 
     def remove_item(self, cell: ItemCell) -> None:
@@ -458,9 +440,6 @@ class Tables:
 
     def change_location(self, cell: LocationCell) -> None:
         self.thresholds.invalidate_sums()
-        other = self._dirty_locations.get(cell.name)
-        if other is not None:
-            cell.contribution = other.contribution
         self._dirty_locations[cell.name] = cell
 
     def remove_location(self, cell: LocationCell) -> None:
@@ -488,8 +467,17 @@ class Tables:
         self.begin()
         if self._dirty_levels:
             self._write_levels()
-        self._write_tables(self.ledger, self.thresholds, self.reservations.rows, self.counts)
-        self._write_tables(self.last_counts, self.partial_reversals)
+        self.ledger.write()
+        if self.thresholds.dirty:
+            self.thresholds.write()
+        for table in (
+            self.reservations.rows,
+            self.counts,
+            self.last_counts,
+            self.partial_reversals,
+        ):
+            if table.changed:
+                table.write()
         if self._dirty_items:
             self._write_items()
         if self._dirty_locations:
@@ -498,7 +486,7 @@ class Tables:
     def write_ledger(self) -> None:
         """Write the new ledger rows, beginning a transaction if necessary."""
         self.begin()
-        self._write_tables(self.ledger)
+        self.ledger.write()
 
     @property
     def unwritten(self) -> int:
@@ -542,69 +530,42 @@ class Tables:
             if not cells:
                 self._evicted.pop()
 
-    def _set_contribution(self, cell: ItemCell | LocationCell | LevelCell, new: int) -> None:
-        self.digest_sum = (self.digest_sum + new - cell.contribution) % DIGEST_MODULUS
-        cell.contribution = new
-
-    def _write_tables(self, *tables: _Written) -> None:
-        for table in tables:
-            table.write()
-            self.digest_sum = (self.digest_sum + table.digest_change) % DIGEST_MODULUS
-            table.digest_change = 0
-
     def _write_levels(self) -> None:
-        rows = []
-        change = 0
+        table = self.database.levels
         cells, self._dirty_levels = self._dirty_levels, []
         cells.sort(key=_level_key)
+        stored, new = [], []
         for cell in cells:
             cell.dirty = False
-            if not cell.version and not cell.contribution:
-                continue  # The level's only change was rolled back.
-            row = (
-                "level",
-                cell.item.sku,
-                cell.location.name,
-                cell.on_hand,
-                cell.reserved,
-                cell.committed,
-                cell.version,
-                cell.chain,
-            )
-            new = contribution_of(row)
-            change += new - cell.contribution
-            cell.contribution = new
-            rows.append(row[1:])
-        self.digest_sum = (self.digest_sum + change) % DIGEST_MODULUS
-        insert_rows(self.database, "REPLACE INTO levels", rows)
+            if cell.contribution:
+                stored.append(cell)
+            elif cell.version:  # Otherwise the level's only change was rolled back.
+                new.append(_level_row(cell))
+                cell.contribution = table.hash_of(new[-1])
+        hashes = table.update(list(map(_level_row, stored)), [cell.contribution for cell in stored])
+        for cell, contribution in zip(stored, hashes):
+            cell.contribution = contribution
+        if new:
+            table.put(new)
 
     def _write_items(self) -> None:
-        put, gone, items = [], [], []
+        table, items = self.database.items, []
+        before = table.get_many(list(self._dirty_items))
         for sku, cell in self._dirty_items.items():
-            if cell.contribution == UNCOUNTED:
-                (row,) = self.database.execute(_SELECT_ITEM, (sku,))
-                cell.contribution = contribution("item", sku, *row)
-            if not cell.live:
-                gone.append((sku,))
-                self._set_contribution(cell, 0)
+            if cell.live:
+                items.append(cell.row())
+            else:
+                table.delete((sku,))
                 del self._items[sku]
-                continue
-            items.append(cell.row())
-            row = stored_item(items[-1])
-            self._set_contribution(cell, contribution("item", *row))
-            put.append(row)
-        self.barcodes.replace(self._dirty_items, items)
         self._dirty_items = {}
-        self.database.executemany("DELETE FROM items WHERE sku = ?", gone)
-        self.database.executemany("REPLACE INTO items VALUES (?, ?, ?, ?, ?, ?, ?)", put)
+        self.barcodes.replace(map(item_row, before.values()), items)
+        table.put(map(stored_item, items))
 
     def _write_locations(self) -> None:
+        table = self.database.locations
         for name, cell in self._dirty_locations.items():
-            if not cell.live:
-                self._set_contribution(cell, 0)
-                self.database.execute("DELETE FROM locations WHERE name = ?", (name,))
-                continue
-            row = (name, int(cell.sellable), cell.version, cell.stocked)
-            self._set_contribution(cell, contribution("location", *row))
-            self.database.execute("REPLACE INTO locations VALUES (?, ?, ?, ?)", row)
+            if cell.live:
+                table.put([(name, int(cell.sellable), cell.version, cell.stocked)])
+            else:
+                table.delete((name,))
         self._dirty_locations = {}

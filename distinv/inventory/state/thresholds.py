@@ -8,12 +8,12 @@ location changes.
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable
 
+from distinv.inventory.database.schema import Database
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import ThresholdRow
-from distinv.inventory.state.cells import LOW, OUT, ThresholdCell, contribution
+from distinv.inventory.state.cells import LOW, OUT, ThresholdCell
 
 
 class Thresholds:
@@ -23,28 +23,24 @@ class Thresholds:
         "_sellable",
         "_used",
         "crossed",
-        "digest_change",
         "dirty",
         "locations_changed",
     )
 
-    def __init__(self, database: sqlite3.Connection, sellable: Callable[[str], int]) -> None:
+    def __init__(self, database: Database, sellable: Callable[[str], int]) -> None:
         """Create the table.
 
         `sellable` is a function that returns a SKU's available units at all sellable locations.
         """
         self._database = database
         self._sellable = sellable
-        self.digest_change = 0
-        """Amount to add to the state digest at the next write."""
         self._generation = 0
         self.crossed: dict[str, ThresholdCell] = {}
         """Thresholds of the items whose stock the current command has touched."""
         self.locations_changed = False
         """Whether the current command changed a location, which may affect any threshold."""
         self.dirty: dict[str, ThresholdCell] = {}
-        found = database.execute("SELECT 1 FROM thresholds LIMIT 1").fetchone()
-        self._used = found is not None
+        self._used = bool(database.thresholds.last_key())
         """Whether any threshold has ever been set. While this is False, database lookups are
         skipped.
         """
@@ -53,12 +49,8 @@ class Thresholds:
         """Load the threshold of an uncached item, if it has one."""
         if not self._used:
             return None
-        row = self._database.execute(
-            "SELECT reorder_point, signals FROM thresholds WHERE sku = ?", (sku,)
-        ).fetchone()
-        if row is None:
-            return None
-        return ThresholdCell(sku, *row)
+        row = self._database.thresholds.get(sku)
+        return None if row is None else ThresholdCell(*row)
 
     def change(self, sku: str, reorder_point: int, before: ThresholdCell | None) -> ThresholdCell:
         """Return a new cell with the given reorder point. The cell replaces `before`.
@@ -111,15 +103,18 @@ class Thresholds:
 
     def write(self) -> None:
         """Write the changed thresholds in the open transaction."""
-        execute = self._database.execute
+        table, low_items = self._database.thresholds, self._database.low_items
+        stored = table.get_many(list(self.dirty))
         for sku, cell in self.dirty.items():
-            old = execute("SELECT * FROM thresholds WHERE sku = ?", (sku,)).fetchone()
-            if old is not None:
-                self.digest_change -= contribution("thresholds", *old)
+            old, row = stored.get(sku), (sku, cell.reorder_point, cell.signals)
             if cell.reorder_point < 0:
-                execute("DELETE FROM thresholds WHERE sku = ?", (sku,))
-                continue
-            row = (sku, cell.reorder_point, cell.signals)
-            self.digest_change += contribution("thresholds", *row)
-            execute("REPLACE INTO thresholds VALUES (?, ?, ?)", row)
+                table.delete((sku,))
+            elif old != row:
+                table.put([row])
+            is_low = cell.reorder_point >= 0 and cell.signals > 0
+            if self._database.summaries is not None and is_low != bool(old and old[2]):
+                if is_low:
+                    low_items.put([(sku,)])
+                else:
+                    low_items.delete((sku,))
         self.dirty = {}

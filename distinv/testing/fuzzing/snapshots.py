@@ -33,12 +33,20 @@ from distinv.entry import (
 )
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.check import untrusted_problems
-from distinv.inventory.database.schema import MEMORY, StoreState, read_state
+from distinv.inventory.database.check import problems
+from distinv.inventory.database.schema import (
+    MEMORY,
+    Database,
+    StoreState,
+    read_state,
+)
+from distinv.inventory.database.scrub import (
+    drop_checksums,
+    renew_checksums,
+    sum_of_rows,
+)
 from distinv.inventory.database.snapshot import DIGEST_BYTES, Snapshot, verify_snapshot
 from distinv.inventory.protocol.outcomes import ReservationRow
-from distinv.inventory.protocol.rules import LIMITS
-from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
 from distinv.testing.fuzzing.corpus import (
     is_premature,
     protocol_for,
@@ -61,12 +69,6 @@ DISK_EVERY = 10
 """One in this many snapshots is also installed on disk. That runs the same checks as in memory, but
 is ten times slower.
 """
-_COUNTED = {
-    **{f"{name}s": name for name in ("item", "location", "level", "key", "session")},
-    **{name: name for name in ("reservations", "counts", "thresholds", "reversals")},
-    **{name: name for name in ("last_counts", "partial_reversals")},
-}
-"""The tables covered by the state digest, and the label of each in the digest."""
 _PACKED = (
     *("ledger", "ledger_blocks", "expiries", "sessions"),
     *("reservations", "reservations", "counts", "partial_reversals"),
@@ -130,9 +132,9 @@ def _work(machine: StateMachine) -> None:
 # --- forging stores -----------------------------------------------------------------------------
 
 
-def opened(data: bytes) -> sqlite3.Connection:
+def opened(data: bytes) -> Database:
     """Load a store file into an in-memory database. May raise sqlite3.Error."""
-    database = sqlite3.connect(MEMORY, isolation_level=None)
+    database = sqlite3.connect(MEMORY, isolation_level=None, factory=Database)
     plain = bytearray(data)
     plain[18:20] = b"\1\1"  # In-memory databases do not support WAL mode.
     database.deserialize(bytes(plain))
@@ -147,7 +149,7 @@ def _values(random: Random) -> Iterable[Any]:
     )
 
 
-def forged(data: bytes, change: Callable[[sqlite3.Connection], None], **state: Any) -> bytes:
+def forged(data: bytes, change: Callable[[Database], None], **state: Any) -> bytes:
     """Apply `change` to the store, recompute the digest, and return the new file contents."""
     with closing(opened(data)) as database:
         change(database)
@@ -158,7 +160,7 @@ def forged(data: bytes, change: Callable[[sqlite3.Connection], None], **state: A
         return database.serialize()
 
 
-def _corrupt(database: sqlite3.Connection, random: Random, mutator: Mutator) -> None:
+def _corrupt(database: Database, random: Random, mutator: Mutator) -> None:
     for _ in range(1 + int(random.random() * 3)):
         if random.random() < 0.5:
             _change_inside(database, random, mutator)
@@ -171,13 +173,13 @@ def _corrupt(database: sqlite3.Connection, random: Random, mutator: Mutator) -> 
             pass  # Leave the levels inconsistent with the reservations.
 
 
-def _tables(database: sqlite3.Connection) -> list[str]:
+def _tables(database: Database) -> list[str]:
     return [
         name for (name,) in database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
     ]
 
 
-def _change(database: sqlite3.Connection, random: Random) -> None:
+def _change(database: Database, random: Random) -> None:
     table = random.choice(_tables(database))
     columns = [row[1] for row in database.execute(f"PRAGMA table_info({table})")]
     column, value = random.choice(columns), random.choice(list(_values(random)))
@@ -193,7 +195,7 @@ def _change(database: sqlite3.Connection, random: Random) -> None:
         pass  # The change violates a constraint, so the table stays unchanged.
 
 
-def _change_inside(database: sqlite3.Connection, random: Random, mutator: Mutator) -> None:
+def _change_inside(database: Database, random: Random, mutator: Mutator) -> None:
     """Mutate the MessagePack `body` column, which holds most of the data of some tables."""
     table = random.choice([name for name in _PACKED if name in _tables(database)])
     bodies = [body for (body,) in database.execute(f"SELECT body FROM {table}")]
@@ -204,7 +206,7 @@ def _change_inside(database: sqlite3.Connection, random: Random, mutator: Mutato
             database.execute(f"UPDATE {table} SET body = ? WHERE body = ?", (changed, body))
 
 
-def _recompute_reserved(database: sqlite3.Connection) -> None:
+def _recompute_reserved(database: Database) -> None:
     """Recompute the reserved and committed quantities from the reservations."""
     sums: dict[tuple[str, str], list[int]] = {}
     for (body,) in database.execute("SELECT body FROM reservations WHERE state IN (1, 2)"):
@@ -220,18 +222,13 @@ def _recompute_reserved(database: sqlite3.Connection) -> None:
         )
 
 
-def _recompute_state(database: sqlite3.Connection, others: dict[str, Any]) -> None:
+def _recompute_state(database: Database, others: dict[str, Any]) -> None:
     """Recompute the store's summary row from the tables. `others` overrides individual fields."""
-    total = sum(
-        contribution(label, *row)
-        for table, label in _COUNTED.items()
-        if table in _tables(database)
-        for row in database.execute(f"SELECT * FROM {table}")
-    )
+    drop_checksums(database)
     (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
-    digest = (total % DIGEST_MODULUS).to_bytes(16, "big")
+    digest = sum_of_rows(database).to_bytes(16, "big")
     state = replace(read_state(database), **{"keys": keys, "digest_sum": digest, **others})
-    database.execute("UPDATE state SET body = ?", (msgspec.msgpack.encode(state),))
+    renew_checksums(database, state)
 
 
 def _invalid_state_fields(random: Random) -> dict[str, Any]:
@@ -272,7 +269,7 @@ def _verify(data: bytes) -> None:
     """Run the checks of `distinv verify`, which must report any damage without crashing."""
     try:
         with closing(opened(data)) as database:
-            list(untrusted_problems(database, read_state(database), LIMITS))
+            list(problems(database))
     except (StorageError, sqlite3.Error, UnicodeDecodeError):
         pass
 

@@ -1,0 +1,365 @@
+"""A table as an ordered map that notices changed and missing rows. SQLite itself notices neither.
+
+Each row ends with two columns: a link with the key of the `previous` row, and a `checksum` of the
+row. The table's last key is in its `Summary`, in the state row. A row that is found is checked by
+its checksum. A key that is not found is proved absent by the next row, whose previous key must be
+smaller. DNSSEC proves that a name does not exist in the same way. A link has a checksum of its own,
+over both keys, so that damage to a row's other values does not affect its neighbors.
+
+Invariants:
+
+1. A read returns exactly the rows that were written in its range, or raises StoreDamaged.
+2. A write never hides damage: it checks each link that it replaces.
+3. The rows up to `Summary.last` have checksums. Later rows exist only while the summary is not
+   `complete`. They are *plain* rows of an older schema, which `convert` takes in order.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
+from functools import lru_cache
+from typing import Any, NamedTuple, TypeAlias
+from zlib import crc32
+
+import msgspec
+
+from distinv.errors import StoreDamaged
+from distinv.inventory.state.bulk import insert_rows
+from distinv.inventory.state.cells import contribution_of
+
+Row: TypeAlias = tuple[Any, ...]
+Key: TypeAlias = tuple[Any, ...]
+"""The leading columns of a row. As a bound, a key may lack its last columns, or all of them."""
+Stored: TypeAlias = tuple[Any, ...]
+"""A row that has not been checked yet, followed by its `previous` and `checksum` columns."""
+
+CHECKSUM_MASK = (1 << 31) - 1
+"""SQLite stores numbers up to this one in four bytes."""
+_FOUND_AT_ONCE = 64
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_key = msgspec.msgpack.Decoder(Key).decode
+
+
+class Summary(msgspec.Struct, array_like=True, gc=False):
+    """The part of the state row that describes one table."""
+
+    last: Key = ()
+    complete: bool = False
+    total: int = 0
+    """Sum of the checksums. It reveals an outdated row, whose own checksum is valid."""
+
+
+class Layout(NamedTuple):
+    name: str
+    key: tuple[str, ...]
+    values: tuple[str, ...]
+    label: str
+    """The table's name in the state digest, or "" if the digest omits the table."""
+
+
+class Table:
+    """All methods raise StoreDamaged or sqlite3.Error. Those that write need an open transaction.
+
+    Do not change a table while iterating over it.
+    """
+
+    def __init__(
+        self, database: sqlite3.Connection, layout: Layout, summary: Summary | None
+    ) -> None:
+        """`summary` is None if the schema has no checksum columns."""
+        self.name, self.label, self._key_size = layout.name, layout.label, len(layout.key)
+        self.summary = summary or Summary()
+        self.digest_change = 0
+        """Amount by which writes have changed the state digest."""
+        self.scrubbed = Summary()
+        """Summary of the rows that the current scrub has read, kept current as they change."""
+        self._database = database
+        self._layout = layout
+        self._seed = crc32(layout.name.encode())
+        self._has_columns = summary is not None
+        self._columns = ", ".join(layout.key + layout.values)
+        extra = "previous, checksum" if self._has_columns else "NULL, NULL"
+        self._select = f"SELECT {self._columns}, {extra} FROM {self.name}"
+        self._where_key = "WHERE " + " AND ".join(f"{column} = ?" for column in layout.key)
+        self._select_next = f"{self._select} {_range(layout.key, '>=', self._key_size)} LIMIT 1"
+
+    # --- reading ------------------------------------------------------------------------------
+
+    def get(self, *key: Any) -> Row | None:
+        stored = self._seek(key)
+        return self.checked(stored) if stored and stored[: self._key_size] == key else None
+
+    def get_many(self, keys: Sequence[Any]) -> dict[Any, Row]:
+        """Return the rows that exist, by key. The key must have a single column."""
+        found = {}
+        for start in range(0, len(keys), _FOUND_AT_ONCE):
+            some = list(keys[start : start + _FOUND_AT_ONCE])
+            # Padding to a power of two limits the number of different statements.
+            some += some[: (1 << (len(some) - 1).bit_length()) - len(some)]
+            where = f"WHERE {self._layout.key[0]} IN (?{', ?' * (len(some) - 1)})"
+            for row in self.select(where, *some):
+                found[row[0]] = row
+        for key in keys:
+            if key not in found and (missed := self.get(key)):
+                found[key] = missed
+        return found
+
+    def scan(self, first: Key = (), last: Key = (), *, reverse: bool = False) -> Iterator[Row]:
+        """Iterate over the rows from `first` to `last`, inclusive."""
+        return map(self.checked, (self._descending if reverse else self._ascending)(first, last))
+
+    def after(self, key: Key, *, reverse: bool = False) -> Iterator[Row]:
+        """Iterate over the rows that follow a whole key in the given direction, or over all."""
+        rows = self.scan((), key, reverse=True) if reverse else self.scan(key)
+        return (row for row in rows if row[: self._key_size] != key)
+
+    def last_key(self) -> Key:
+        """Return the highest key, or () if the table is empty."""
+        if self.summary.complete:
+            return self.summary.last
+        return next(self.scan(reverse=True), ())[: self._key_size]
+
+    def select(self, clauses: str, *values: Any) -> list[Row]:
+        """Return the rows that SQL clauses select. Unlike other reads, this can miss a row."""
+        found = self._database.execute(f"{self._select} {clauses}", values).fetchall()
+        return list(map(self.checked, found))
+
+    def checked(self, stored: Stored) -> Row:
+        """Check a stored row, and return its values."""
+        row = stored[:-2]
+        if stored[-1] is None and self._is_plain(row):
+            return row
+        if stored[-1] != self.hash_of(row) & CHECKSUM_MASK:
+            raise self._damaged(stored, "does not match its checksum")
+        return row
+
+    def key_of(self, row: Row) -> Key:
+        return row[: self._key_size]
+
+    def hash_of(self, row: Row) -> int:
+        """Return the hash from which a row's checksum and its share of the digest are taken."""
+        if self.label:
+            return contribution_of((self.label, *row))
+        return crc32(_encode(row), self._seed)
+
+    def _is_plain(self, row: Row) -> bool:
+        return not self.summary.complete and _less(self.summary.last, row[: self._key_size])
+
+    def _seek(self, key: Key) -> Stored | None:
+        """Return the row of a key. If there provably is none, return the next row, if any."""
+        if self.summary.complete and _less(self.summary.last, key):
+            return None
+        stored: Stored | None = self._database.execute(self._select_next, key).fetchone()
+        if stored is None or stored[: self._key_size] != key:
+            self._check_start(key, stored)
+        return stored
+
+    def _ascending(self, first: Key, last: Key) -> Iterator[Stored]:
+        if self.summary.complete and _less(self.summary.last, first):
+            return
+        size = self._key_size
+        with closing(self._rows(">=", first)) as rows:
+            stored = rows.fetchone()
+            self._check_start(first, stored)
+            while stored is not None:
+                key = stored[:size]
+                if last and _less(last, key[: len(last)]):
+                    return
+                yield stored
+                if key == last:
+                    return
+                stored = rows.fetchone()
+                if stored is None or stored[-2] != self._link_of(key, stored):
+                    self._check_link(key, stored)
+
+    def _descending(self, first: Key, last: Key) -> Iterator[Stored]:
+        following = self._following(last) if last else None
+        with closing(self._rows("<=", last)) as rows:
+            while not (self.summary.complete and _less(self._previous(following), first)):
+                stored = rows.fetchone()
+                key = () if stored is None else stored[: self._key_size]
+                self._check_link(key, following)
+                if stored is None or _less(key, first):
+                    return
+                if _less(last, key[: len(last)]):
+                    raise self._damaged(stored, "is out of order")
+                yield (following := stored)
+
+    def _rows(self, operator: str, bound: Key, limit: str = "") -> sqlite3.Cursor:
+        clauses = _range(self._layout.key, operator, len(bound))
+        return self._database.execute(f"{self._select} {clauses} {limit}", bound)
+
+    def _following(self, bound: Key) -> Stored | None:
+        if self.summary.complete and not _less(bound, self.summary.last[: len(bound)]):
+            return None
+        stored: Stored | None = self._rows(">", bound, "LIMIT 1").fetchone()
+        if stored is not None and not _less(bound, stored[: len(bound)]):
+            raise self._damaged(stored, "is out of order")
+        return stored
+
+    # --- checking the links -------------------------------------------------------------------
+
+    def _previous(self, stored: Stored | None) -> Key:
+        """Return the last key with a checksum before a row. None stands for the table's end."""
+        if stored is None or self._is_plain(stored):
+            return self.summary.last
+        try:
+            key: Key = _decode_key(stored[-2][:-4])
+            if stored[-2] == self._link_of(key, stored):
+                return key
+        except (msgspec.MsgspecError, TypeError, ValueError, RecursionError):
+            pass
+        raise self._damaged(stored, "has an invalid key or link")
+
+    def _check_start(self, bound: Key, stored: Stored | None) -> None:
+        """Check that a row is the first one from `bound` on."""
+        previous = self._previous(stored)
+        if previous and not _less(previous, bound):
+            raise self._damaged(previous, "is missing")
+        if stored is not None and _less(stored, bound):
+            raise self._damaged(stored, "is out of order")
+
+    def _check_link(self, key: Key, stored: Stored | None) -> None:
+        """Check that a row directly follows `key`."""
+        previous = self._previous(stored)
+        if previous != (self.summary.last if self._is_plain(key) else key):
+            raise self._damaged(previous or key, "is missing or out of order")
+
+    def _link_of(self, previous: Key, row: Row) -> bytes:
+        encoded = _encode(previous)
+        return encoded + crc32(encoded + _encode(row[: self._key_size]), self._seed).to_bytes(4)
+
+    def _damaged(self, row: Row, problem: str) -> StoreDamaged:
+        key = ", ".join(f"{value!r:.80}" for value in row[: self._key_size])
+        return StoreDamaged(f"the store is damaged: row ({key}) of {self.name} {problem}")
+
+    # --- writing ------------------------------------------------------------------------------
+
+    def put(self, rows: Iterable[Row]) -> None:
+        """Insert or replace rows."""
+        size = self._key_size
+        by_key = {row[:size]: row for row in rows}
+        try:
+            keys = sorted(by_key)
+        except TypeError:
+            keys = sorted(by_key, key=_by_type)
+        changed, old_hashes, start = [], [], 0
+        while start < len(keys):
+            stored, end = self._seek(keys[start]), start + 1
+            if stored is None:
+                end = len(keys)
+            elif end < len(keys) and _less(keys[end], stored[:size]):
+                end = bisect_left(keys, _by_type(stored[:size]), end, key=_by_type)
+            if stored is None or stored[:size] != keys[start]:
+                self._insert([by_key[key] for key in keys[start:end]], stored)
+            elif (old := self.checked(stored)) != by_key[keys[start]]:
+                changed.append(by_key[keys[start]])
+                old_hashes.append(self.hash_of(old))
+            start = end
+        self.update(changed, old_hashes)
+
+    def update(self, rows: list[Row], old_hashes: list[int]) -> list[int]:
+        """Replace existing rows without reading them, and return their new hashes."""
+        if not rows:
+            return []
+        size, columns = self._key_size, self._layout.values
+        hashes = list(map(self.hash_of, rows))
+        self._count(rows, [new - old for new, old in zip(hashes, old_hashes)])
+        values = [row[size:] + row[:size] for row in rows]
+        if self._has_columns:
+            columns = ("checksum", *columns)
+            values = [(new & CHECKSUM_MASK, *each) for new, each in zip(hashes, values)]
+        self._set(columns, values)
+        return hashes
+
+    def delete(self, first: Key, last: Key | None = None) -> list[Row]:
+        """Delete the rows from `first` to `last`, or those that start with `first`. Return them."""
+        found = list(self._ascending(first, first if last is None else last))
+        rows = list(map(self.checked, found))
+        if rows:
+            size = self._key_size
+            low, high = rows[0][:size], rows[-1][:size]
+            self._count(rows, [-self.hash_of(row) for row in rows])
+            following = self._following(high)
+            self._check_link(high, following)
+            self._link(self._previous(found[0]), following)
+            key, slots = ", ".join(self._layout.key), ", ".join("?" * size)
+            where = f"WHERE ({key}) >= ({slots}) AND ({key}) <= ({slots})"
+            deleted = self._database.execute(f"DELETE FROM {self.name} {where}", low + high)
+            if deleted.rowcount != len(rows):
+                raise self._damaged(low, "is out of order")
+        return rows
+
+    def convert(self, rows: list[Row]) -> None:
+        """Add links and checksums to the first plain rows."""
+        hashes, size = list(map(self.hash_of, rows)), self._key_size
+        linked = self._linked(self.summary.last, rows, hashes)
+        self._set(("previous", "checksum"), [stored[-2:] + stored[:size] for stored in linked])
+        self.summary.last = rows[-1][:size]
+        self.summary.total = self.summary.total + sum(hashes) & CHECKSUM_MASK
+
+    def _insert(self, rows: list[Row], following: Stored | None) -> None:
+        """Insert consecutive rows just before the row `following`."""
+        hashes = list(map(self.hash_of, rows))
+        if self._is_plain(rows[0]):
+            insert_rows(self._database, f"INSERT INTO {self.name} ({self._columns})", rows)
+        else:
+            linked = self._linked(self._previous(following), rows, hashes)
+            insert_rows(self._database, f"INSERT INTO {self.name}", linked)
+            self._link(rows[-1][: self._key_size], following)
+        self._count(rows, hashes)
+
+    def _linked(self, previous: Key, rows: list[Row], hashes: list[int]) -> list[Stored]:
+        size = self._key_size
+        return [
+            (*row, self._link_of(before[:size], row), each & CHECKSUM_MASK)
+            for before, row, each in zip([previous, *rows], rows, hashes)
+        ]
+
+    def _link(self, previous: Key, stored: Stored | None) -> None:
+        if stored is None or self._is_plain(stored):
+            self.summary.last = previous
+        else:
+            self._set(("previous",), [(self._link_of(previous, stored), *self.key_of(stored))])
+
+    def _set(self, columns: tuple[str, ...], values: list[Row]) -> None:
+        """Set columns of existing rows. Each tuple of values ends with the row's key."""
+        update = f"UPDATE {self.name} SET {' = ?, '.join(columns)} = ? {self._where_key}"
+        if self._database.executemany(update, values).rowcount != len(values):
+            raise StoreDamaged(f"the store is damaged: a row of {self.name} is missing")
+
+    def _count(self, rows: list[Row], changes: list[int]) -> None:
+        """Add the changes in the hashes of rows to the digest and to the totals that cover them."""
+        self.digest_change += sum(changes)
+        for summary in (self.summary, self.scrubbed):
+            if summary.complete:
+                summary.total = summary.total + sum(changes) & CHECKSUM_MASK
+            elif summary.last:
+                for row, change in zip(rows, changes):
+                    if not _less(summary.last, row[: self._key_size]):
+                        summary.total = summary.total + change & CHECKSUM_MASK
+
+
+@lru_cache(maxsize=256)
+def _range(key: tuple[str, ...], operator: str, size: int) -> str:
+    """Return the clauses that read away from a bound, which has the first `size` key columns."""
+    where = f"WHERE ({', '.join(key[:size])}) {operator} ({', '.join('?' * size)})" if size else ""
+    direction = "DESC" if "<" in operator else "ASC"
+    return f"{where} ORDER BY {', '.join(f'{column} {direction}' for column in key)}"
+
+
+def _less(left: Key, right: Key) -> bool:
+    try:
+        return left < right
+    except TypeError:
+        return _by_type(left) < _by_type(right)
+
+
+def _by_type(key: Key) -> list[tuple[int, Any]]:
+    """Return a sort key that puts numbers before texts, and texts before blobs, as SQLite does."""
+    ranks = {int: 1, str: 2, bytes: 3}
+    return [(ranks[type(value)], value) if type(value) in ranks else (0, 0) for value in key]

@@ -1,0 +1,116 @@
+"""`Table` behaves like a sorted dict, and never returns anything else when rows are damaged."""
+
+import sqlite3
+from contextlib import closing, suppress
+from random import Random
+
+import pytest
+
+from distinv.errors import StoreDamaged
+from distinv.inventory.database.schema import MEMORY, open_database
+from distinv.inventory.database.scrub import check_table
+from distinv.inventory.database.table import Layout, Summary, Table
+
+KEYS = [(name, number) for name in ("", "a", "ä", b"", b"a") for number in range(4)]
+"""All keys in SQLite's order."""
+DAMAGE = [
+    "DELETE FROM t",
+    "UPDATE t SET value = value + 64",
+    "UPDATE t SET checksum = NULL",
+    "UPDATE t SET previous = NULL",
+    "UPDATE t SET previous = x'90'",
+    "UPDATE OR REPLACE t SET number = number + 1",
+    "UPDATE OR REPLACE t SET number = number - 1",
+    "UPDATE OR REPLACE t SET name = 'b'",
+]
+
+
+@pytest.fixture
+def database():
+    with closing(open_database(MEMORY, durable=False)) as database:
+        database.execute(
+            "CREATE TABLE t (name, number, value, previous, checksum, PRIMARY KEY (name, number))"
+        )
+        yield database
+
+
+def new_table(database, *, complete):
+    database.execute("DELETE FROM t")
+    layout = Layout("t", ("name", "number"), ("value",), "t")
+    return Table(database, layout, Summary(complete=complete))
+
+
+def random_range(random, model):
+    first, last = [random.choice(KEYS)[: random.choice((0, 1, 2, 2, 2))] for _ in "ab"]
+    start = min(at for at, key in enumerate(KEYS) if key[: len(first)] == first)
+    end = max(at for at, key in enumerate(KEYS) if key[: len(last)] == last)
+    return first, last, [model[key] for key in KEYS[start : end + 1] if key in model]
+
+
+def write(random, table, model):
+    if random.random() < 0.8:
+        rows = {key: (*key, random.randrange(3)) for key in random.sample(KEYS, 3)}
+        table.put(rows.values())
+        model.update(rows)
+    else:
+        first, last, rows = random_range(random, model)
+        assert table.delete(first, last) == rows
+        for row in rows:
+            del model[row[:2]]
+
+
+def read(random, table, model):
+    first, last, rows = random_range(random, model)
+    if step := random.choice((0, 1, -1)):
+        # A caller may stop early, so each row must be right when it is yielded.
+        found = table.scan(first, last, reverse=step < 0)
+        for expected in [*rows[::step], None]:
+            assert next(found, None) == expected
+    else:
+        key = random.choice(KEYS)
+        assert table.get(*key) == model.get(key)
+
+
+def test_table_matches_a_dict_before_during_and_after_its_conversion(database):
+    for random in map(Random, range(60)):
+        table, model = new_table(database, complete=False), {}
+        for _ in range(40):
+            write(random, table, model)
+            if random.random() < 0.4:
+                if plain := list(table.after(table.summary.last))[:2]:
+                    table.convert(plain)
+                table.summary.complete = not plain
+            for _ in range(3):
+                read(random, table, model)
+            assert check_table(table) == table.digest_change
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+def test_damaged_table_returns_no_wrong_row_even_after_more_writes(database, damage):
+    refused = 0
+    for random in map(Random, range(60)):
+        table = new_table(database, complete=True)
+        model = {key: (*key, 0) for key in random.sample(KEYS, 10)}
+        table.put(model.values())
+        database.execute(f"{damage} WHERE name = ? AND number = ?", random.choice(list(model)))
+        # After a failed write, the caller must roll back.
+        with suppress(StoreDamaged, sqlite3.IntegrityError):
+            for _ in range(8):
+                for _ in range(10):
+                    try:
+                        read(random, table, model)
+                    except StoreDamaged:
+                        refused += 1
+                write(random, table, model)
+    assert refused > 20
+
+
+def test_damaged_values_do_not_affect_the_neighboring_keys(database):
+    table = new_table(database, complete=True)
+    table.put([("a", 1, 0), ("b", 1, 0), ("c", 1, 0)])
+    database.execute("UPDATE t SET value = 1 WHERE name = 'b'")
+    table.put([("a", 2, 0), ("b", 2, 0)])
+    assert list(table.scan(("a",), ("a",))) == [("a", 1, 0), ("a", 2, 0)]
+    assert table.get("b", 0) is None
+    with pytest.raises(StoreDamaged, match=r"row \('b', 1\) of t does not match its checksum"):
+        table.get("b", 1)
