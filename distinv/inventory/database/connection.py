@@ -127,7 +127,7 @@ class StoreConnection:
     def fail(self, error: BaseException) -> None:
         """Record a fatal error. A SQLite error is raised again as StorageError."""
         if is_damage(error):
-            self.database.damage = self.database.damage or str(error)
+            self.database.note_damage(error)
         if isinstance(error, SQLITE_ERRORS):
             failure: DistinvError = storage_error(f"the store {self._path} failed", error)
             self.fatal_error = self.fatal_error or failure  # A checkpoint may have failed first.

@@ -12,6 +12,7 @@ import re
 import sqlite3
 from contextlib import closing
 from functools import cache, cached_property
+from traceback import clear_frames
 from urllib.parse import quote
 from zlib import crc32
 
@@ -270,6 +271,7 @@ class Database(sqlite3.Connection):
         if not is_damage(error):
             raise error
         self.damage = self.damage or str(error)
+        clear_frames(error.__traceback__)  # An unfinished scan would keep the file open.
 
     def reload(self) -> None:
         """Forget the state row, and everything that was derived from it."""

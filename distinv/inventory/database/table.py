@@ -17,10 +17,10 @@ Invariants:
 from __future__ import annotations
 
 import sqlite3
-from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
 from functools import lru_cache
+from hashlib import blake2b
+from operator import sub
 from typing import Any, NamedTuple, TypeAlias
 from zlib import crc32
 
@@ -28,7 +28,6 @@ import msgspec
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.state.bulk import insert_rows
-from distinv.inventory.state.cells import contribution_of
 
 Row: TypeAlias = tuple[Any, ...]
 Key: TypeAlias = tuple[Any, ...]
@@ -40,6 +39,8 @@ CHECKSUM_MASK = (1 << 31) - 1
 """SQLite stores numbers up to this one in four bytes."""
 _FOUND_AT_ONCE = 64
 
+_EMPTY_HASH = blake2b(digest_size=16)
+_from_bytes = int.from_bytes
 _encode = msgspec.msgpack.Encoder().encode
 _decode_key = msgspec.msgpack.Decoder(Key).decode
 
@@ -130,10 +131,10 @@ class Table:
 
     def checked(self, stored: Stored) -> Row:
         """Check a stored row, and return its values."""
-        row = stored[:-2]
-        if stored[-1] is None and self._is_plain(row):
+        row, checksum = stored[:-2], stored[-1]
+        if checksum is None and self._is_plain(row):
             return row
-        if stored[-1] != self.hash_of(row) & CHECKSUM_MASK:
+        if checksum != self.hash_of(row) & CHECKSUM_MASK:
             raise self._damaged(stored, "does not match its checksum")
         return row
 
@@ -141,9 +142,15 @@ class Table:
         return row[: self._key_size]
 
     def hash_of(self, row: Row) -> int:
-        """Return the hash from which a row's checksum and its share of the digest are taken."""
+        """Return the hash from which a row's checksum is taken.
+
+        The state digest is the sum of these hashes (AdHash; Bellare and Micciancio, 1997), so it
+        can be updated in any order. It detects accidental differences, but not forgery.
+        """
         if self.label:
-            return contribution_of((self.label, *row))
+            hashed = _EMPTY_HASH.copy()
+            hashed.update(_encode((self.label, *row)))
+            return _from_bytes(hashed.digest(), "little")
         return crc32(_encode(row), self._seed)
 
     def _is_plain(self, row: Row) -> bool:
@@ -161,33 +168,38 @@ class Table:
     def _ascending(self, first: Key, last: Key) -> Iterator[Stored]:
         if self.summary.complete and _less(self.summary.last, first):
             return
-        size = self._key_size
-        with closing(self._rows(">=", first)) as rows:
-            stored = rows.fetchone()
-            self._check_start(first, stored)
-            while stored is not None:
-                key = stored[:size]
-                if last and _less(last, key[: len(last)]):
-                    return
-                yield stored
-                if key == last:
-                    return
-                stored = rows.fetchone()
-                if stored is None or stored[-2] != self._link_of(key, stored):
-                    self._check_link(key, stored)
+        size, seed, key, encoded = self._key_size, self._seed, None, b""
+        rows = self._rows(">=", first)
+        for stored in rows:
+            before, link, key = key, encoded, stored[:size]
+            encoded = _encode(key)
+            if before is None:
+                self._check_start(first, stored)
+            # This repeats `_link_of`, so that each key is encoded only once.
+            elif stored[-2] != link + crc32(link + encoded, seed).to_bytes(4):
+                self._check_link(before, stored)
+            if last and _less(last, key[: len(last)]):
+                return
+            yield stored
+            if key == last:
+                return
+        if key is None:
+            self._check_start(first, None)
+        else:
+            self._check_link(key, None)
 
     def _descending(self, first: Key, last: Key) -> Iterator[Stored]:
         following = self._following(last) if last else None
-        with closing(self._rows("<=", last)) as rows:
-            while not (self.summary.complete and _less(self._previous(following), first)):
-                stored = rows.fetchone()
-                key = () if stored is None else stored[: self._key_size]
-                self._check_link(key, following)
-                if stored is None or _less(key, first):
-                    return
-                if _less(last, key[: len(last)]):
-                    raise self._damaged(stored, "is out of order")
-                yield (following := stored)
+        rows = self._rows("<=", last)
+        while not (self.summary.complete and _less(self._previous(following), first)):
+            stored = rows.fetchone()
+            key = () if stored is None else stored[: self._key_size]
+            self._check_link(key, following)
+            if stored is None or _less(key, first):
+                return
+            if _less(last, key[: len(last)]):
+                raise self._damaged(stored, "is out of order")
+            yield (following := stored)
 
     def _rows(self, operator: str, bound: Key, limit: str = "") -> sqlite3.Cursor:
         clauses = _range(self._layout.key, operator, len(bound))
@@ -225,6 +237,8 @@ class Table:
 
     def _check_link(self, key: Key, stored: Stored | None) -> None:
         """Check that a row directly follows `key`."""
+        if not self._has_columns:
+            return
         previous = self._previous(stored)
         if previous != (self.summary.last if self._is_plain(key) else key):
             raise self._damaged(previous or key, "is missing or out of order")
@@ -247,19 +261,18 @@ class Table:
             keys = sorted(by_key)
         except TypeError:
             keys = sorted(by_key, key=_by_type)
-        changed, old_hashes, start = [], [], 0
+        changed, old_hashes, gaps, start = [], [], [], 0
         while start < len(keys):
             stored, end = self._seek(keys[start]), start + 1
-            if stored is None:
-                end = len(keys)
-            elif end < len(keys) and _less(keys[end], stored[:size]):
-                end = bisect_left(keys, _by_type(stored[:size]), end, key=_by_type)
+            while end < len(keys) and (stored is None or _less(keys[end], stored[:size])):
+                end += 1
             if stored is None or stored[:size] != keys[start]:
-                self._insert([by_key[key] for key in keys[start:end]], stored)
+                gaps.append(([by_key[key] for key in keys[start:end]], stored))
             elif (old := self.checked(stored)) != by_key[keys[start]]:
                 changed.append(by_key[keys[start]])
                 old_hashes.append(self.hash_of(old))
             start = end
+        self._insert(gaps)
         self.update(changed, old_hashes)
 
     def update(self, rows: list[Row], old_hashes: list[int]) -> list[int]:
@@ -268,12 +281,14 @@ class Table:
             return []
         size, columns = self._key_size, self._layout.values
         hashes = list(map(self.hash_of, rows))
-        self._count(rows, [new - old for new, old in zip(hashes, old_hashes)])
-        values = [row[size:] + row[:size] for row in rows]
+        self._count(rows, list(map(sub, hashes, old_hashes)))
         if self._has_columns:
-            columns = ("checksum", *columns)
-            values = [(new & CHECKSUM_MASK, *each) for new, each in zip(hashes, values)]
-        self._set(columns, values)
+            values = [
+                (new & CHECKSUM_MASK, *row[size:], *row[:size]) for row, new in zip(rows, hashes)
+            ]
+            self._set(("checksum", *columns), values)
+        else:
+            self._set(columns, [row[size:] + row[:size] for row in rows])
         return hashes
 
     def delete(self, first: Key, last: Key | None = None) -> list[Row]:
@@ -286,7 +301,7 @@ class Table:
             self._count(rows, [-self.hash_of(row) for row in rows])
             following = self._following(high)
             self._check_link(high, following)
-            self._link(self._previous(found[0]), following)
+            self._link([(self._previous(found[0]), following)])
             key, slots = ", ".join(self._layout.key), ", ".join("?" * size)
             where = f"WHERE ({key}) >= ({slots}) AND ({key}) <= ({slots})"
             deleted = self._database.execute(f"DELETE FROM {self.name} {where}", low + high)
@@ -296,35 +311,45 @@ class Table:
 
     def convert(self, rows: list[Row]) -> None:
         """Add links and checksums to the first plain rows."""
-        hashes, size = list(map(self.hash_of, rows)), self._key_size
-        linked = self._linked(self.summary.last, rows, hashes)
-        self._set(("previous", "checksum"), [stored[-2:] + stored[:size] for stored in linked])
-        self.summary.last = rows[-1][:size]
-        self.summary.total = self.summary.total + sum(hashes) & CHECKSUM_MASK
+        checksums = [self.hash_of(row) & CHECKSUM_MASK for row in rows]
+        keys = list(map(self.key_of, rows))
+        links = map(self._link_of, [self.summary.last, *keys], keys)
+        values = [(link, checksum, *key) for link, checksum, key in zip(links, checksums, keys)]
+        self._set(("previous", "checksum"), values)
+        self.summary.last = keys[-1]
+        self.summary.total = self.summary.total + sum(checksums) & CHECKSUM_MASK
 
-    def _insert(self, rows: list[Row], following: Stored | None) -> None:
-        """Insert consecutive rows just before the row `following`."""
-        hashes = list(map(self.hash_of, rows))
-        if self._is_plain(rows[0]):
-            insert_rows(self._database, f"INSERT INTO {self.name} ({self._columns})", rows)
-        else:
-            linked = self._linked(self._previous(following), rows, hashes)
+    def _insert(self, gaps: list[tuple[list[Row], Stored | None]]) -> None:
+        """Insert groups of consecutive rows, each just before the given stored row."""
+        plain, linked, hashes, links = [], [], [], []
+        for rows, following in gaps:
+            if self._is_plain(rows[0]):
+                plain += rows
+                continue
+            previous = self._previous(following)
+            for row in rows:
+                hashes.append(self.hash_of(row))
+                linked.append((*row, self._link_of(previous, row), hashes[-1] & CHECKSUM_MASK))
+                previous = row[: self._key_size]
+            links.append((previous, following))
+        if linked:
             insert_rows(self._database, f"INSERT INTO {self.name}", linked)
-            self._link(rows[-1][: self._key_size], following)
-        self._count(rows, hashes)
+            self._link(links)
+            self._count(linked, hashes)
+        if plain:
+            insert_rows(self._database, f"INSERT INTO {self.name} ({self._columns})", plain)
+            self._count(plain, list(map(self.hash_of, plain)))
 
-    def _linked(self, previous: Key, rows: list[Row], hashes: list[int]) -> list[Stored]:
-        size = self._key_size
-        return [
-            (*row, self._link_of(before[:size], row), each & CHECKSUM_MASK)
-            for before, row, each in zip([previous, *rows], rows, hashes)
-        ]
-
-    def _link(self, previous: Key, stored: Stored | None) -> None:
-        if stored is None or self._is_plain(stored):
-            self.summary.last = previous
-        else:
-            self._set(("previous",), [(self._link_of(previous, stored), *self.key_of(stored))])
+    def _link(self, links: list[tuple[Key, Stored | None]]) -> None:
+        """Make each key the previous key of its stored row."""
+        values = []
+        for previous, stored in links:
+            if stored is None or self._is_plain(stored):
+                self.summary.last = previous
+            else:
+                values.append((self._link_of(previous, stored), *self.key_of(stored)))
+        if values:
+            self._set(("previous",), values)
 
     def _set(self, columns: tuple[str, ...], values: list[Row]) -> None:
         """Set columns of existing rows. Each tuple of values ends with the row's key."""

@@ -8,8 +8,6 @@ of its stored row, or 0 if it has none.
 
 from __future__ import annotations
 
-from hashlib import blake2b
-
 import msgspec
 
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow, LocationRow, ThresholdRow
@@ -18,19 +16,6 @@ from distinv.model import AttributeValue
 DIGEST_MODULUS = 1 << 128
 COUNT_MAX = (1 << 64) - 1
 """Largest quantity that can be encoded. Sums over locations are capped at this value."""
-
-_encode = msgspec.msgpack.Encoder().encode
-
-
-def contribution_of(row: tuple[object, ...]) -> int:
-    """Return a row's contribution to the state digest. The first value names the table.
-
-    The digest is the sum of the hashes of all rows (AdHash; Bellare and Micciancio, 1997), so it
-    can be updated incrementally in any order. It detects accidental divergence between stores, but
-    not forgery.
-    """
-    return int.from_bytes(blake2b(_encode(row), digest_size=16).digest(), "little")
-
 
 NO_ATTRIBUTES: dict[str, AttributeValue] = {}
 """Shared empty dict for items that have no attributes. It must never be modified."""
