@@ -2,10 +2,16 @@
 
 import sqlite3
 from contextlib import closing
+from random import Random
 
 import pytest
 
+from benchmarks.damaged_files import damage
+from benchmarks.damaged_store import LIMITS, Shop, append, run
 from distinv import InventoryStore, StoreDamaged, calls
+from distinv.api import query_builders as queries
+from distinv.inventory.apply.machine import StateMachine
+from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand
 
 
 def tamper(path, *statements):
@@ -29,3 +35,160 @@ def test_damaged_history_fails_only_the_calls_that_need_it(tmp_path):
             store.execute([calls.ship({"MUG": 7}), calls.reverse(delivery.seq)])
         store.ship({"MUG": 1})
         assert store.available("MUG") == 399
+
+
+@pytest.fixture(scope="module")
+def shop():
+    return Shop(70)
+
+
+@pytest.fixture
+def path(shop, tmp_path):
+    (tmp_path / "store").write_bytes(shop.data)
+    return tmp_path / "store"
+
+
+def scrub(machine):
+    while not machine.scrub():
+        pass
+
+
+USED_TABLES = [
+    *("items", "locations", "levels", "thresholds", "low_items", "barcodes", "last_counts"),
+    *("sessions", "state", "reservations", "counts", "reversals", "partial_reversals", "expiries"),
+    *(
+        "ledger",
+        "ledger_blocks",
+        "ledger_references",
+        "key_index",
+        "reference_index",
+        "index_steps",
+    ),
+]
+
+
+@pytest.mark.parametrize("table", USED_TABLES)
+@pytest.mark.parametrize("change", ["DELETE FROM {}", "UPDATE {} SET checksum = checksum + 1"])
+def test_missing_or_changed_row_is_noticed_in_every_table(shop, path, table, change):
+    tamper(path, f"{change.format(table)} WHERE checksum = (SELECT min(checksum) FROM {table})")
+    assert shop.outcome(path.read_bytes()) in ("refused", "found by the scrub")
+
+
+def test_random_damage_gives_no_wrong_answer(shop):
+    outcomes = {shop.outcome(damage(shop.data, Random(seed))) for seed in range(20)}
+    assert "refused" in outcomes
+    assert "wrong" not in outcomes
+
+
+def test_damaged_level_is_not_sold_and_its_neighbors_are(path):
+    tamper(path, "UPDATE levels SET on_hand = 999 WHERE sku = 'SKU-0001'")
+    with InventoryStore(path, clock=lambda: 0) as store:
+        for call in (lambda: store.available("SKU-0001"), lambda: store.ship({"SKU-0001": 500})):
+            with pytest.raises(StoreDamaged):
+                call()
+        assert store.ship({"SKU-0000": 1, "SKU-0002": 1}).levels[0].on_hand == 35
+
+
+def test_retried_order_is_refused_if_the_key_index_is_damaged(shop, path):
+    tamper(path, "DELETE FROM key_index", "DELETE FROM index_steps")
+    with InventoryStore(path, clock=lambda: 0) as store:
+        with pytest.raises(StoreDamaged):
+            store.ship({"SKU-0000": 3}, reference="SKU-0000", idempotency_key="SKU-0000-order-0")
+        assert store.ship({"SKU-0000": 1}).levels[0].on_hand == 35
+
+
+def test_keyed_orders_continue_after_damage_to_the_newest_history(tmp_path):
+    path = tmp_path / "store"
+    with InventoryStore(path) as store:
+        store.put_item("MUG")
+        store.receive({"MUG": 100})
+        store.ship({"MUG": 1}, idempotency_key="first")
+    tamper(path, "UPDATE ledger SET actor = 'x' WHERE seq = 3")
+    with InventoryStore(path) as store:
+        assert store.machine.ledger_end()[0] == 3
+        for number in range(70):  # These fill a block, which cannot be packed.
+            store.ship({"MUG": 1}, idempotency_key=str(number))
+        with pytest.raises(StoreDamaged):
+            store.ship({"MUG": 1}, idempotency_key="first")
+        assert store.available("MUG") == 29
+
+
+def test_query_on_a_zeroed_page_loses_no_unflushed_command(path):
+    with closing(sqlite3.connect(path)) as database:
+        [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = 'low_items'")
+    with path.open("r+b") as file:
+        file.seek((page - 1) * 4096)
+        file.write(bytes(4096))
+    with closing(StateMachine(str(path))) as machine:
+        (opened,) = append(machine, OpenCommand(2, "till"))
+        append(machine, SessionCommand(opened.session, 1, 1, calls.ship({"SKU-0000": 6}).encode()))
+        digest = machine.state_digest()
+        with pytest.raises(StoreDamaged):
+            machine.query(queries.list_low_stock().encode())
+        assert machine.is_usable
+    with closing(StateMachine(str(path))) as machine:
+        assert machine.state_digest() == digest
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_outdated_row_from_a_lost_write_makes_the_store_unusable(path, is_open):
+    tamper(path, "CREATE TABLE old AS SELECT * FROM levels")
+    with closing(StateMachine(str(path))) as machine:
+        run(machine, [calls.ship({"SKU-0000": 6})])
+        tamper(path, "REPLACE INTO levels SELECT * FROM old WHERE sku = 'SKU-0000'")
+        if is_open:
+            with pytest.raises(StoreDamaged, match="outdated"):
+                scrub(machine)
+            assert not machine.is_usable
+    with pytest.raises(StoreDamaged, match="outdated"):
+        StateMachine(str(path))
+
+
+def test_scrub_accepts_a_store_that_changes_between_its_steps(shop, path, monkeypatch):
+    monkeypatch.setattr("distinv.inventory.database.scrub._SCRUB_BYTES", 3_000)
+    random = Random(1)
+    with closing(StateMachine(str(path), LIMITS)) as machine:
+        while not machine.scrub():
+            sku, key = random.choice(shop.skus), str(random.random())
+            run(machine, [calls.reserve({sku: 1}, ttl=3, idempotency_key=key), calls.put_item(key)])
+        assert (machine.damage, machine.problems()) == ("", [])
+
+
+def test_store_of_schema_5_is_checked_by_its_digest(tmp_path):
+    path = tmp_path / "store"
+    with closing(StateMachine(str(path))) as machine:
+        append(machine, ClusterSettings(3), OpenCommand(1, "till"))
+        run(machine, [calls.put_item("MUG"), calls.receive({"MUG": 5})])
+    tamper(path, "UPDATE levels SET on_hand = 69")
+    with pytest.raises(StoreDamaged, match="digest"):
+        InventoryStore(path)
+
+
+def test_conversion_to_schema_6_survives_sales_and_restarts(tmp_path, monkeypatch):
+    monkeypatch.setattr("distinv.inventory.database.scrub._CONVERT_BYTES", 4_000)
+    monkeypatch.setattr("benchmarks.damaged_store.NEWEST_PROTOCOL", 3)
+    shop, path, random, starts = Shop(20), tmp_path / "store", Random(1), 0
+    path.write_bytes(shop.data)
+    while True:
+        with closing(StateMachine(str(path), LIMITS)) as machine:
+            append(machine, ClusterSettings(4))
+            sku = random.choice(shop.skus)
+            seq, starts = machine.seq, starts + 1
+            run(machine, [*shop.orders(sku), calls.reserve({sku: 1}), calls.put_item(f"{sku}b")])
+            assert (machine.seq, machine.problems()) == (seq + 2, [])
+            if not machine._database.is_converting:
+                break
+    assert starts > 3
+    tamper(path, "DELETE FROM expiries")
+    with closing(StateMachine(str(path))) as machine, pytest.raises(StoreDamaged):
+        scrub(machine)
+
+
+def test_state_digest_covers_the_history():
+    digests = set()
+    for note in ("one", "two"):
+        with closing(StateMachine()) as machine:
+            append(machine, ClusterSettings(4), OpenCommand(1, "till"))
+            run(machine, [calls.put_item("MUG"), calls.receive({"MUG": 5}, note=note)])
+            digests.add(machine.state_digest())
+    assert len(digests) == 2
