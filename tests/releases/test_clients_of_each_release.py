@@ -136,6 +136,27 @@ async def test_rolling_upgrade_without_the_option_keeps_a_limit(
         await servers.wait_converged()
 
 
+@pytest.mark.anyio
+@pytest.mark.parametrize("release", sweep([*RELEASES.values()][::-1], default=1), indirect=True)
+@pytest.mark.parametrize("numbers", sweep([(4, 1, 3), (3, 1, 3), (3, 2, 3), (4, 1, 4)], default=1))
+async def test_blank_servers_of_two_releases_form_one_cluster(
+    release: Path, numbers: tuple[int, int, int]
+) -> None:
+    count, old, expect = numbers
+
+    class Mixed(ServerProcesses):
+        async def _launch(self) -> None:
+            for server in self.servers[:old]:
+                server._env = processes._environment() | {"PYTHONPATH": str(release)}
+            await super()._launch()
+
+    mixed = Mixed(count, expect=expect, program=("-P", "-m", "distinv"))
+    async with mixed as servers, servers.client() as client:
+        await client.put_item("MUG")
+        assert [each.seq for each in await servers.wait_converged()] == [1] * count
+        assert not any("another cluster" in server.log for server in servers.servers)
+
+
 def random_log(seed: int, protocol: int) -> list[Entry]:
     """Return a log of the operations that a protocol has, with their rejections."""
     machine, commands, entries = StateMachine(), RandomCommands(seed, protocol), []
