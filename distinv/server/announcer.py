@@ -148,7 +148,7 @@ class Announcer:
         lost = beacon.cluster_id == 0 or (beacon.leader == 0 and self._node.serving)
         if lost and own_id:
             endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
-        elif lost:
+        elif lost or (beacon.leader == 0 and self._node.leader is not None):
             self._introduce(incoming.address, incoming, now)
         elif beacon.leader_address is not None and self._node.leader is None:
             self._introduce(beacon.leader_address, incoming, now)

@@ -104,3 +104,17 @@ def test_server_lost_during_discovery_does_not_block_bootstrap(
         lost.id, lost.storage = NodeId(9), MemoryStorage()
         network.after(500 * MS, lost.launch)
     network.finish([each for each in servers if is_replaced or each is not lost])
+
+
+def test_member_whose_only_seed_is_a_follower_finds_the_leader() -> None:
+    network, servers = numbered(3, 3, 3, 3)
+    for server in servers:
+        server.seeds = servers[:3]
+    network.launch(servers)
+    network.finish(servers)
+    last = servers[3]
+    last.crash()
+    last.address = ("10.0.0.99", 4747)
+    last.seeds = [next(each for each in servers[:3] if not each.serves)]
+    last.launch()
+    network.finish(servers)
