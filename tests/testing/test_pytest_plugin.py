@@ -233,7 +233,7 @@ async def test_jumping_clock_skips_a_ten_minute_timeout() -> None:
         began = anyio.current_time()
         with pytest.raises(NoServer):
             await inventory.get_item("MUG", timeout=600)
-        assert 600 <= anyio.current_time() - began < 601
+        assert 600 <= round(anyio.current_time() - began, 5) < 601  # Deadlines are whole µs.
         await cluster.start(*cluster.servers)
         assert (await inventory.get_item("MUG")).sku == "MUG"
 

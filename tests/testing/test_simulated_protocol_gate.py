@@ -19,7 +19,7 @@ def ship_needs_protocol_2(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def run(seed: int) -> Outcome:
     """Run a short simulation of three servers without faults."""
-    plan = draw_plan(seed, hostile=False)
+    plan = evolve(draw_plan(seed, hostile=False), loss=0.0)
     plan = evolve(
         plan, faults=(), servers=3, late=(), think_us=5_000, duration_us=10**6, events=1_500
     )
