@@ -30,6 +30,7 @@ from distinv.cli import (
     plugins,
     recovery,
     reservations,
+    salvage,
     serve,
     simulate,
     status,
@@ -55,7 +56,7 @@ from distinv.errors import (
 
 _COMMANDS = (
     *(serve, web, status, top, doctor, members, switch, limits, recovery, archive),
-    *(stock, reservations, counts, thresholds, watch, files, verify),
+    *(stock, reservations, counts, thresholds, watch, files, verify, salvage),
     *(keys, credentials, plugins, completion, simulate, torture, demo),
 )
 
@@ -77,7 +78,7 @@ _GROUPS = {
     "control access": ("keygen", "key", "credential", "revoke", "whoami"),
     "maintain and recover a cluster": (
         *("promote", "remove", "leave", "hand-over", "switch", "limits"),
-        *("backup", "restore", "recover", "verify", "archive"),
+        *("backup", "restore", "recover", "verify", "salvage", "archive"),
     ),
     "demos, testing and setup": ("demo", "simulate", "torture", "plugins", "completion"),
 }

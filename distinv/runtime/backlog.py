@@ -48,19 +48,21 @@ class Backlog:
                 machine.apply(entry, build_results=False)
 
 
-def read_backlog(data_dir: Path) -> Backlog:
+def read_backlog(data_dir: Path, known: StoreState | None = None) -> Backlog:
     """Return the log entries that the server has applied but not yet saved to the store file.
 
     Raises StorageError if reading fails but a retry could succeed. If the entries are permanently
-    lost, the result contains a warning instead.
+    lost, the result contains a warning instead. `known` stands in for the store's state row.
     """
     store = data_dir / STORE_FILE
     running, mark = has_writer(data_dir), read_mark(data_dir)
     applied = 0 if mark is None else mark.index
     running = running and mark is not None
     deadline = time.monotonic() + (_FLUSH_WAIT_S if running else 0)
-    while (state := read_with(store, read_state)).index < applied and time.monotonic() < deadline:
+    state = known or read_with(store, read_state)
+    while state.index < applied and time.monotonic() < deadline:
         time.sleep(_POLL_S)
+        state = read_with(store, read_state)
     if running and state.index >= applied:
         return Backlog()
     tail = read_tail(data_dir / "journal", state.position)

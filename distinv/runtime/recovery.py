@@ -27,6 +27,7 @@ from distinv.runtime.ownership import give, inherit_owner
 from distinv.runtime.reconcile import reconcile
 from distinv.runtime.restore import (
     BackupInfo,
+    check_not_outvoted,
     create_data_dir,
     keep_owner,
     not_mounted,
@@ -112,7 +113,7 @@ def recover(data_dir: Path) -> BackupInfo:
                     f"{old_dir} already exists, so {data_dir} has been recovered before. To "
                     f"recover it again, move {old_dir} elsewhere first"
                 )
-            store_in(data_dir)
+            check_not_outvoted(store_in(data_dir))
             # Hold the lock to the end, to keep out a server that has already passed its startup
             # check.
             with locked(data_dir):
@@ -179,6 +180,7 @@ def inspect(data_dir: Path) -> BackupInfo:
         data_dir = resolved(data_dir)
         if _stage(data_dir) is _Stage.EXCHANGING:
             return summarize(_folder(data_dir) / _WHOLE / STORE_FILE)
+        check_not_outvoted(data_dir / STORE_FILE)
         seen = summarize(store_in(data_dir))
         with locked_for_reading(data_dir):
             log = _log_of(data_dir)
@@ -248,7 +250,7 @@ def _prepare(data_dir: Path, folder: Path) -> None:
 def copy_everything(data_dir: Path, folder: Path) -> Path:
     """Create a store in `folder` with a stopped server's entire log applied."""
     with reporting_os_errors(data_dir):
-        store_in(data_dir)
+        check_not_outvoted(store_in(data_dir))
         with locked(data_dir):
             inherit_owner(data_dir)
             _log_of(data_dir)

@@ -119,6 +119,11 @@ def outvoted_problem(store: Path) -> str | None:
     return None
 
 
+def check_not_outvoted(store: Path) -> None:
+    if problem := outvoted_problem(store):
+        raise StoreDamaged(f"{store} cannot be used: {problem}. Use another server or a backup")
+
+
 def _os_error(data_dir: Path, error: OSError) -> StorageError:
     # For a copy, `filename2` is the destination.
     where = error.filename2 or error.filename or data_dir
@@ -191,6 +196,7 @@ def first_records(node: NodeId, voters: VoterSet, position: Position, time_us: i
 
 def name_for(store: Path, cluster_name: str | None) -> str:
     """Return the name for a cluster restored from `store`. Raises StorageError or ConfigError."""
+    check_not_outvoted(store)
     state = state_of(store)
     if not state.position.index:
         raise StorageError(f"{store} is empty, so there is nothing to restore")

@@ -42,7 +42,7 @@ from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import CountRow, LocationRow, ReservationRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import LOW, OUT
-from distinv.inventory.state.horizon import Horizon
+from distinv.inventory.state.horizon import Horizon, Salvage
 from distinv.inventory.state.item_rows import stored_item
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
@@ -75,7 +75,7 @@ class Dropped:
 
 def check_until(state: StoreState, until: int | datetime) -> None:
     """Raise ConfigError unless `until` lies within the history of a store."""
-    horizon = state.horizon
+    horizon = _start_of(state)
     if isinstance(until, datetime):
         if until.utcoffset() is None:
             raise ConfigError("the time to restore until must have a time zone")
@@ -90,6 +90,11 @@ def check_until(state: StoreState, until: int | datetime) -> None:
         )
     else:
         is_archived, is_later = until <= horizon.seq, until > state.seq
+    if is_archived and isinstance(horizon, Salvage):
+        raise ConfigError(
+            f"some history before seq {horizon.seq} was lost to damage, so the state at "
+            f"{_name(until)} cannot be computed; use an earlier backup"
+        )
     if horizon.seq and is_archived:
         raise ConfigError(
             f"the history up to seq {horizon.seq} has been archived, and {_name(until)} is part "
@@ -100,6 +105,10 @@ def check_until(state: StoreState, until: int | datetime) -> None:
             f"the backup ends at seq {state.seq} ({_name(datetime_of(state.time_us))}), before "
             f"{_name(until)}; use a later backup, or restore all of this one without --until"
         )
+
+
+def _start_of(state: StoreState) -> Horizon | Salvage:
+    return state.salvage if state.salvage.seq > state.horizon.seq else state.horizon
 
 
 def _name(point: int | datetime) -> str:
@@ -126,7 +135,7 @@ def rewind(store: Path, until: int | datetime) -> Dropped:
 
 def _rewind(database: Database, until: int | datetime) -> Dropped:
     old = read_state(database)
-    seq, number, time_us = _last_kept(database, until, old.horizon)
+    seq, number, time_us = _last_kept(database, until, _start_of(old))
     reservation = max(_last_id(database, "reservations"), old.horizon.last_reservation)
     count = max(_last_id(database, "counts"), old.horizon.last_count)
     # This skip tells `skip_numbers` which numbers were used, after their rows are gone.
@@ -157,20 +166,30 @@ def _rewind(database: Database, until: int | datetime) -> Dropped:
     )
     drop_checksums(database)
     commands = _drop_after(database, state, number)
-    _write_replay(database, state)
-    _restore_reused_keys(database, state)
-    _rebuild_indexes(database, state)
+    replay = Replay.opened(database, state.horizon)
+    for _ in replay.read(database, state.seq):
+        pass  # Finished reservations and stocktakes are already stored in their last state.
+    write_replay(database, state, replay)
+    restore_keys(database, state)
+    rebuild_indexes(database, state)
+    write_totals(database, state)
+    return Dropped(commands, old.seq, old.time_us)
+
+
+def write_totals(database: Database, state: StoreState) -> None:
+    """Write the state row, with the digest and the checksums of the rows as they are now."""
     (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
     state = replace(state, keys=keys, digest_sum=sum_of_rows(database).to_bytes(16, "big"))
     renew_checksums(database, state)
-    return Dropped(commands, old.seq, old.time_us)
 
 
 def _last_id(database: Database, table: str) -> int:
     return int(database.execute(f"SELECT coalesce(max(id), 0) FROM {table}").fetchone()[0])
 
 
-def _last_kept(database: Database, until: int | datetime, horizon: Horizon) -> tuple[int, int, int]:
+def _last_kept(
+    database: Database, until: int | datetime, horizon: Horizon | Salvage
+) -> tuple[int, int, int]:
     """Return the seq, expiry number and time of the last history row before `until`."""
     report("finding the last command to keep")
     seq, time_us = (
@@ -225,11 +244,8 @@ def _drop_after(database: Database, state: StoreState, number: int) -> int:
     return commands
 
 
-def _write_replay(database: Database, state: StoreState) -> None:
+def write_replay(database: Database, state: StoreState, replay: Replay) -> None:
     """Replace every row that can still change with the result of replaying the history."""
-    replay = Replay.opened(database, state.horizon)
-    for _ in replay.read(database, state.seq):
-        pass  # Finished reservations and stocktakes are already stored in their last state.
     locations = {MAIN: LocationRow(MAIN, True, 0)} | dict(replay.locations)
     stocked: Counter[str] = Counter()
     available: Counter[str] = Counter()
@@ -272,16 +288,15 @@ def _write_replay(database: Database, state: StoreState) -> None:
 
 def _with_clock(database: Database, row: ReservationRow) -> ReservationRow:
     """Repeat `ReservationTable.start_clock`, which the history does not record."""
-    if row.created_us:
+    if row.created_us or (stored := database.reservations.get(row.id)) is None:
         return row
-    (body,) = database.execute("SELECT body FROM reservations WHERE id = ?", (row.id,)).fetchone()
-    start_us = msgspec.msgpack.decode(body, type=ReservationRow).created_us
+    start_us = msgspec.msgpack.decode(stored[2], type=ReservationRow).created_us
     deadline_us = row.deadline_us and row.deadline_us + start_us
     return replace(row, created_us=start_us, deadline_us=deadline_us)
 
 
-def _restore_reused_keys(database: Database, state: StoreState) -> None:
-    """Put back the rows of expired keys that a dropped command used again, and so replaced."""
+def restore_keys(database: Database, state: StoreState) -> None:
+    """Put back missing rows of `keys`, such as an expired key that a dropped command reused."""
     last = state.seq if state.indexed_after is None else state.indexed_after
     first = (state.keys_forgotten_to or 0) + 1
     report("restoring the keys")
@@ -295,7 +310,7 @@ def _restore_reused_keys(database: Database, state: StoreState) -> None:
     )
 
 
-def _rebuild_indexes(database: Database, state: StoreState) -> None:
+def rebuild_indexes(database: Database, state: StoreState) -> None:
     if state.indexed_after is None:
         return
     for table in ("key_index", "reference_index", "index_steps"):

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from distinv.config import MILLISECOND
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, applies
-from distinv.inventory.database.replay import PartialReversal, Reversal, Row, StoredReplay
+from distinv.inventory.database.replay import PartialReversal, Replay, Reversal, Row, StoredReplay
 from distinv.inventory.database.schema import add_opening
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import Effect, Kind, Record, decode_effects, fingerprint
@@ -70,8 +70,9 @@ def use_horizon(tables: Tables, horizon: Horizon) -> None:
     """Make the tables treat everything up to `horizon` as archived."""
     reservations, counts = tables.reservations.rows, tables.counts
     tables.ledger.horizon = reservations.horizon = counts.horizon = horizon
-    reservations.last = max(reservations.last, horizon.last_reservation)
-    counts.last = max(counts.last, horizon.last_count)
+    salvage = tables.database.state.salvage
+    reservations.last = max(reservations.last, horizon.last_reservation, salvage.last_reservation)
+    counts.last = max(counts.last, horizon.last_count, salvage.last_count)
 
 
 def remove_archived(tables: Tables, time_us: int) -> None:
@@ -85,7 +86,7 @@ def remove_archived(tables: Tables, time_us: int) -> None:
 
 def _remove_rows(tables: Tables, horizon: Horizon) -> Horizon:
     """Add the oldest rows to the opening balances, and delete them and what they finished."""
-    if not horizon.has_opening:
+    if not (horizon.has_opening or tables.database.state.salvage.seq):
         add_opening(tables.database)
     replay = StoredReplay(tables.database, horizon)
     records, removed = _replay_step(tables, horizon, replay)
@@ -114,7 +115,8 @@ def _replay_step(
         record = Record(seq, time_us, actor, decode_effects(seq, body))
         room -= sum([_lines_of(effect, replay) for effect in record.effects])
         # Inconsistencies are not reported here. They remain in the balances for `verify` to find.
-        for found in replay.add(record):
+        is_in_balances = seq < tables.database.state.salvage.seq
+        for found in (Replay(last_ids=replay.last_ids) if is_in_balances else replay).add(record):
             if not isinstance(found, str):
                 _delete(tables, found)
         records.append(record)

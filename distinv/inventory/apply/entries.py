@@ -599,6 +599,7 @@ class EntryApplier:
             open_rows=tables.open_rows,
             last_row=tables.ledger.last_row,
             history_digest=tables.ledger.digest,
+            salvage=self._database.state.salvage,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

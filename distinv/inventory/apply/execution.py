@@ -187,6 +187,8 @@ class Execution:
         if known is None:
             full = self._keys.full
             return self.reject(Reason.KEYS_FULL, (self._keys.limit,)) if full else None
+        if not known.hash:
+            return self.reject(Reason.KEY_OF_LOST_COMMAND, (key, known.seq), OriginalSeq(known.seq))
         if known.hash != payload:
             return self.reject(Reason.KEY_REUSED, (key, known.seq), OriginalSeq(known.seq))
         self._transaction = None

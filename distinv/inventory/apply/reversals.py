@@ -109,6 +109,9 @@ def _reversible(transaction: Transaction, seq: int) -> Record:
     ledger = transaction.tables.ledger
     if seq <= ledger.horizon.seq:
         raise OperationRejected(Reason.SEQ_ARCHIVED, seq, ledger.horizon.seq)
+    salvage = transaction.tables.database.state.salvage
+    if seq <= salvage.irreversible_to or salvage.has_lost(seq):
+        raise OperationRejected(Reason.SEQ_LOST, seq)
     record = ledger.record(seq) if seq < transaction.seq else None
     if record is None:
         raise OperationRejected(Reason.NOT_ACCEPTED, seq)

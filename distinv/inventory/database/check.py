@@ -116,6 +116,12 @@ def _type_problems(database: Database, state: StoreState) -> Iterator[str]:
         yield "the log time is out of range"
     if state.horizon != NO_HORIZON and not _is_possible(state):
         yield "the archive horizon is out of range"
+    salvage = state.salvage
+    if (
+        not 0 <= salvage.seq <= state.seq
+        or max(salvage.last_reservation, salvage.last_count) > COUNT_MAX
+    ):
+        yield "the point of the last salvage is out of range"
     since_5 = {} if state.indexed_after is None else _INVALID_ROWS_SINCE_5
     for table, invalid in (_INVALID_ROWS | since_5).items():
         if (
@@ -231,6 +237,8 @@ def _history_problems(database: Database, state: StoreState) -> Iterator[str]:
         if table in _INVALID_ROWS_SINCE_5 and state.indexed_after is None:
             continue
         (rows,) = database.execute(f"SELECT count(*) FROM {table}").fetchone()
+        if state.salvage.seq:
+            rows -= _finished_before(database, kind, state.salvage.seq)
         if rows != replay.created[kind]:
             yield f"the store has {rows} {name}s, but the ledger creates {replay.created[kind]}"
     levels = database.execute(
@@ -253,7 +261,17 @@ def _history_problems(database: Database, state: StoreState) -> Iterator[str]:
     )
     points = database.execute("SELECT sku, reorder_point FROM thresholds")
     yield from _differences("reorder point", replay.thresholds, points)
-    yield from _former_unit_problems(database, replay, state.horizon.removed[0])
+    replayed_after = max(state.horizon.removed[0], state.salvage.seq)
+    yield from _former_unit_problems(database, replay, replayed_after)
+
+
+def _finished_before(database: Database, kind: type[Row], seq: int) -> int:
+    rows = getattr(database, _TABLES[kind][1]).scan()
+    if kind in (Reversal, PartialReversal):
+        return sum(row[1] < seq for row in rows)
+    decode: Any = msgspec.msgpack.Decoder(kind).decode
+    closed = CountState.APPLIED if kind is CountRow else State.FULFILLED
+    return sum(state >= closed and decode(body).version < seq for _, state, body in rows)
 
 
 _TABLES: dict[type[Row], tuple[str, str]] = {

@@ -42,6 +42,8 @@ def _key_table_problems(
     for key, seq, time_us, digest in tracked("checking the keys", rows, lambda: state.keys):
         if seq <= state.horizon.seq:
             continue  # The key has expired, and only awaits its removal.
+        if not digest and state.salvage.has_lost(seq):
+            continue
         record = ledger.record(seq)
         if record is None:
             yield f"key {key!r} refers to seq {seq}, which is not in the ledger"

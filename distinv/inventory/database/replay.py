@@ -42,7 +42,9 @@ from distinv.inventory.protocol.outcomes import (
     ThresholdRow,
 )
 from distinv.inventory.state.horizon import Horizon
+from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.ledger_blocks import FIRST_SEQ, LAST_SEQ, LedgerReader
+from distinv.inventory.state.numbered import NumberedTable
 from distinv.inventory.state.side_tables import LastCount, Quantities
 
 Key = tuple[str, str]
@@ -100,9 +102,13 @@ class Replay:
     @classmethod
     def opened(cls, database: Database, horizon: Horizon) -> Replay:
         """Return the state at which a store's remaining history begins."""
-        if not horizon.has_opening:
+        salvage = database.state.salvage
+        if not (horizon.has_opening or salvage.seq):
             return cls()
         stored = StoredReplay(database, horizon)
+        stored.last_ids |= Counter(
+            {ReservationRow: salvage.last_reservation, CountRow: salvage.last_count}
+        )
         return cls(
             levels=dict(stored.levels),
             items=dict(stored.items),
@@ -113,10 +119,37 @@ class Replay:
                 {ReservationRow: len(stored.reservations), CountRow: len(stored.counts)}
             ),
             last_ids=stored.last_ids,
-            archived_ids=horizon.last_reservation,
+            archived_ids=stored.last_ids[ReservationRow],
             thresholds=dict(stored.thresholds),
             last_counts=dict(stored.last_counts),
         )
+
+    @classmethod
+    def of_tables(cls, database: Database) -> Replay:
+        """Return the current state as the tables have it, without reading the history."""
+        locations = database.locations.scan()
+        found = cls(
+            levels={row[:2]: ReplayedLevel(*row[2:]) for row in database.levels.scan()},
+            items={row[0]: item_row(row) for row in database.items.scan()},
+            locations={row[0]: LocationRow(row[0], bool(row[1]), row[2]) for row in locations},
+            reservations=NumberedTable(database.reservations, ReservationRow, State.FULFILLED).live,
+            counts=NumberedTable(database.counts, CountRow, CountState.APPLIED).live,
+            thresholds={row[0]: row[1] for row in database.thresholds.scan()},
+            last_counts={row[:2]: LastCount(*row[2:]) for row in database.last_counts.scan()},
+        )
+        held = found.held_levels()
+        for key, level in found.levels.items():
+            level.waiting = held[key].waiting
+        return found
+
+    def held_levels(self) -> MutableMapping[Key, ReplayedLevel]:
+        """Return each level with only the units of the open reservations."""
+        held = Replay({key: ReplayedLevel() for key in self.levels})
+        for row in self.reservations.values():
+            held._add_reserved(row, 1)
+        for level in held.levels.values():
+            level.on_hand = level.reserved + level.committed
+        return held.levels
 
     def read(self, database: Database, last_seq: int) -> Iterator[str | Row]:
         """Replay a store's whole history.
@@ -125,7 +158,7 @@ class Replay:
         its last state.
         """
         time_us = 0
-        for record, number in _records(database):
+        for record, number in replayed_records(database):
             what = f"seq {record.seq}" if not number else f"expiry {number} after seq {record.seq}"
             if not 1 <= record.seq <= last_seq:
                 yield f"the history contains {what}, but the store ends at seq {last_seq}"
@@ -300,7 +333,7 @@ class StoredReplay(Replay):
 
     def __init__(self, database: Database, horizon: Horizon) -> None:
         self._rows: dict[str, OpeningRows[Any, Any]] = {
-            name: OpeningRows(database, name, *types) for name, types in _OPENING_TYPES.items()
+            name: OpeningRows(database, name, *types) for name, types in OPENING_TYPES.items()
         }
         super().__init__()
         self.last_ids[ReservationRow] = horizon.last_reservation
@@ -314,7 +347,7 @@ class StoredReplay(Replay):
             rows.write()
 
 
-_OPENING_TYPES: dict[str, tuple[Any, type]] = {
+OPENING_TYPES: dict[str, tuple[Any, type]] = {
     "levels": (Key, ReplayedLevel),
     "items": (str, ItemRow),
     "locations": (str, LocationRow),
@@ -341,11 +374,12 @@ def tracked_records(
     )
 
 
-def _records(database: Database) -> Iterator[tuple[Record, int]]:
+def replayed_records(database: Database) -> Iterator[tuple[Record, int]]:
     """Yield (record, number) pairs in order. The number is positive only for expiry rows."""
-    commands = ((record, 0) for record in tracked_records("replaying the ledger", database))
+    first = database.state.salvage.seq or FIRST_SEQ
+    commands = ((record, 0) for record in tracked_records("replaying the ledger", database, first))
     expiries = (
         (Record(seq, time_us, "", decode_effects(seq, body)), number)
-        for seq, number, time_us, body in database.expiries.scan()
+        for seq, number, time_us, body in database.expiries.scan((first,))
     )
     return merge(commands, expiries, key=lambda each: (each[0].seq, each[1]))

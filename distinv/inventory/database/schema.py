@@ -22,7 +22,7 @@ from distinv.entry import NO_BALLOT, NO_HASH, Ballot, Position, VoterSet
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.database.damage import SQLITE_ERRORS, is_damage, storage_error
 from distinv.inventory.database.table import Layout, Summary, Table
-from distinv.inventory.state.horizon import NO_HORIZON, Horizon
+from distinv.inventory.state.horizon import NO_HORIZON, NO_SALVAGE, Horizon, Salvage
 from distinv.inventory.state.numbering import Skip
 from distinv.wire.batch import NO_PLUGINS, ChosenPlugins, Revoked
 from distinv.wire.shared_limits import Limit
@@ -189,6 +189,11 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """Position and `row_checksum` of the last history row, which every reply needs."""
     history_digest: int = 0
     """CRC-32 of the effects of all history rows that were added under schema 6."""
+    salvage: Salvage = NO_SALVAGE
+
+    @property
+    def has_opening(self) -> bool:
+        return self.horizon.has_opening or self.salvage.seq > 0
 
     @property
     def position(self) -> Position:
@@ -483,7 +488,7 @@ def check_schema(database: Database, name: str, *, exact: bool = False) -> None:
     """Check the state row and the tables' definitions. With `exact`, there may be no others."""
     state = read_state(database)
     expected = _expected_definitions(
-        state.indexed_after is not None, state.summaries is not None, state.horizon.has_opening
+        state.indexed_after is not None, state.summaries is not None, state.has_opening
     )
     found = _definitions(database)
     if not expected <= found or (exact and expected != found):

@@ -138,6 +138,9 @@ class Table:
             raise self._damaged(stored, "does not match its checksum")
         return row
 
+    def follows(self, key: Key, stored: Stored) -> bool:
+        return bool(stored[-2] == self._link_of(key, stored))
+
     def key_of(self, row: Row) -> Key:
         return row[: self._key_size]
 
@@ -169,7 +172,7 @@ class Table:
         if self.summary.complete and _less(self.summary.last, first):
             return
         size, seed, key, encoded = self._key_size, self._seed, None, b""
-        rows = self._rows(">=", first)
+        rows = self.unchecked(">=", first)
         for stored in rows:
             before, link, key = key, encoded, stored[:size]
             encoded = _encode(key)
@@ -190,7 +193,7 @@ class Table:
 
     def _descending(self, first: Key, last: Key) -> Iterator[Stored]:
         following = self._following(last) if last else None
-        rows = self._rows("<=", last)
+        rows = self.unchecked("<=", last)
         while not (self.summary.complete and _less(self._previous(following), first)):
             stored = rows.fetchone()
             key = () if stored is None else stored[: self._key_size]
@@ -201,14 +204,14 @@ class Table:
                 raise self._damaged(stored, "is out of order")
             yield (following := stored)
 
-    def _rows(self, operator: str, bound: Key, limit: str = "") -> sqlite3.Cursor:
+    def unchecked(self, operator: str, bound: Key, limit: str = "") -> sqlite3.Cursor:
         clauses = _range(self._layout.key, operator, len(bound))
         return self._database.execute(f"{self._select} {clauses} {limit}", bound)
 
     def _following(self, bound: Key) -> Stored | None:
         if self.summary.complete and not _less(bound, self.summary.last[: len(bound)]):
             return None
-        stored: Stored | None = self._rows(">", bound, "LIMIT 1").fetchone()
+        stored: Stored | None = self.unchecked(">", bound, "LIMIT 1").fetchone()
         if stored is not None and not _less(bound, stored[: len(bound)]):
             raise self._damaged(stored, "is out of order")
         return stored

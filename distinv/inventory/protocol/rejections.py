@@ -151,6 +151,8 @@ class Reason(IntEnum):
     COUNT_VERSION = 97
     # Added in protocol 4.
     STORE_DAMAGED = 98
+    KEY_OF_LOST_COMMAND = 99
+    SEQ_LOST = 100
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -355,6 +357,15 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         StoreDamaged,
         "The command needs data that is damaged on disk, so this attempt had no effect. Keep the "
         "store's files, and run `distinv salvage` or restore a backup.",
+    ),
+    Reason.KEY_OF_LOST_COMMAND: (
+        IdempotencyKeyReused,
+        "The command with the idempotency key {!r} succeeded at seq {}, but its receipt was lost "
+        "to damage. Do not send it again.",
+    ),
+    Reason.SEQ_LOST: (
+        Rejected,
+        "The history of seq {} was lost to damage. Adjust the stock instead.",
     ),
     Reason.EMPTY_BARCODE: (InvalidRequest, "A barcode must not be blank."),
     Reason.TOO_MANY_BARCODES: (InvalidRequest, "An item can have at most {} barcodes."),

@@ -58,4 +58,36 @@ class Horizon(msgspec.Struct, frozen=True, array_like=True):
         return record if record is not None and record.seq > self.seq else None
 
 
+class Gap(msgspec.Struct, frozen=True):
+    """A range of commands whose ledger rows were lost to damage. Their effects remain."""
+
+    first_seq: int
+    last_seq: int
+    since_us: int
+    """Time of the last command before the gap, or 0."""
+    until_us: int
+    keys_kept: bool = True
+    """Whether all their idempotency keys are known to be still in force."""
+
+
+class Salvage(msgspec.Struct, frozen=True, array_like=True):
+    """The point at which a store with damaged history was last salvaged.
+
+    No command has this seq. Until archiving passes it, the opening balances are the state at this
+    point, which overrides invariant 3. Earlier rows can be read, but are never replayed.
+    """
+
+    seq: int = 0
+    time_us: int = 0
+    last_reservation: int = 0
+    last_count: int = 0
+    gaps: tuple[Gap, ...] = ()
+    irreversible_to: int = 0
+    """The commands up to this seq may have been reversed without a remaining trace."""
+
+    def has_lost(self, seq: int) -> bool:
+        return any(gap.first_seq <= seq <= gap.last_seq for gap in self.gaps)
+
+
 NO_HORIZON = Horizon()
+NO_SALVAGE = Salvage()

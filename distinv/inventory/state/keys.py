@@ -20,7 +20,7 @@ from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.schema import Database, StoreState
 from distinv.inventory.state.key_filter import KeyFilter
-from distinv.inventory.state.ledger_index import expiry_cutoff, key_use
+from distinv.inventory.state.ledger_index import expiry_cutoff, key_hash, key_use
 from distinv.inventory.state.tables import Tables
 
 _NEVER = 1 << 64
@@ -31,6 +31,7 @@ class KeyRow(NamedTuple):
     seq: int
     time_us: int
     hash: bytes
+    """The hash of the command, or empty if its ledger row was lost."""
 
 
 class _KeyOfCommand(msgspec.Struct, array_like=True, gc=False):
@@ -41,6 +42,11 @@ class _KeyOfCommand(msgspec.Struct, array_like=True, gc=False):
 
 
 _decode_key = msgspec.msgpack.Decoder(_KeyOfCommand).decode
+
+
+def lost_key(digest: bytes) -> str:
+    """Return the name under which a salvage stores a key of which only the hash remains."""
+    return f"\0{digest.hex()}"  # No real key contains NUL.
 
 
 def keys_forgotten_to(database: Database, state: StoreState) -> int:
@@ -121,6 +127,9 @@ class KeyTable:
         if row is None and self.count and not self._filter.excludes(key):
             self._tables.begin_reads()
             fields = self._database.keys.get(key)
+            row = None if fields is None else KeyRow(*fields)
+        if row is None and self.count and self._database.state.salvage.gaps:
+            fields = self._database.keys.get(lost_key(key_hash(key)))
             row = None if fields is None else KeyRow(*fields)
         if row is not None and (
             self._is_due(row.time_us, now_us) or row.seq <= self._tables.ledger.horizon.seq

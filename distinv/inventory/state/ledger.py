@@ -167,6 +167,7 @@ class _Chain:
         self._ledger = tables.ledger
         self._reader = tables.ledger.reader
         self._sku = sku
+        self._salvaged = tables.database.state.salvage.seq
         key = (sku,) if location is None else (sku, location)
         self._heads = {row[1]: row[6] for row in tables.database.levels.scan(key, key)}
 
@@ -197,6 +198,11 @@ class _Chain:
             if seq < first:
                 return
             record = self._reader.record(seq)
+            if record is None and seq < self._salvaged:
+                # The link is lost, so try each earlier record until the chain resumes.
+                earlier = next(self._reader.rows(last=seq, newest_first=True), (0,))[0]
+                heads.update({name: min(head, earlier) for name, head in heads.items()})
+                continue
             if record is None:
                 raise StoreDamaged(
                     f"the ledger is damaged: a line links to seq {seq}, which is missing"
@@ -234,6 +240,8 @@ class _Chain:
         for location, seq in list(self._heads.items()):
             if seq == record.seq:
                 previous = self._previous(record, location)
+                if previous is None and seq < self._salvaged:
+                    previous = seq - 1
                 if previous is not None and previous >= seq:
                     raise StoreDamaged(f"the ledger is damaged: cycle at seq {seq}")
                 if previous:

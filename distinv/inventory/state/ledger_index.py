@@ -444,6 +444,10 @@ class LedgerIndex:
         self._database.index_steps.delete((), (self._step - SHARDS,))
 
 
+def key_hash(key: str) -> bytes:
+    return _hash(key, KeyIndex.HASH_BYTES)
+
+
 def expiry_cutoff(now_us: int, limits: Limits) -> int:
     """Return the time up to which keys stay expired, even if the limit is raised.
 

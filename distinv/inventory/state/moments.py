@@ -53,6 +53,8 @@ def _last_row_at(tables: Tables, time_us: int, last_seq: int) -> Pin:
     """Return the position of the last history row whose time is at most `time_us`."""
     ledger = tables.ledger
     seq = max(ledger.horizon.seq, ledger.reader.first_seq_at(time_us + 1, last_seq) - 1)
+    if time_us >= (salvage := tables.database.state.salvage).time_us:
+        seq = max(seq, salvage.seq)
     # Expiries can also follow the rejected commands before the next ledger row.
     following = next(ledger.reader.rows(seq + 1), (LAST_SEQ,))[0]
     expiries = tables.database.expiries.scan((seq,), (following - 1,), reverse=True)

@@ -49,6 +49,12 @@ class Past:
     """The stock at one position, for the duration of one request. The tables must be written."""
 
     def __init__(self, tables: Tables, limits: Limits, last_seq: int, pin: Pin) -> None:
+        self._salvaged = tables.database.state.salvage.seq
+        if pin.seq < self._salvaged:
+            raise InvalidRequest(
+                f"Some history before seq {self._salvaged} was lost to damage, so earlier stock "
+                "cannot be computed. Choose that seq or a later one."
+            )
         self._tables = tables
         self._ledger = tables.ledger
         self._limits = limits
@@ -174,6 +180,8 @@ class Past:
         """Search from the level's lines at the seq `version`. For `chain`, see `Search`."""
         seq, number = self._position
         while version:
+            if version < self._salvaged:
+                return self._opening(key, version)
             if version <= seq:
                 rows = self._rows_with(key, version, number if version == seq else None)
                 if lines := next(rows, None):
@@ -196,7 +204,7 @@ class Past:
         """Return the opening balance of a level whose last change has been removed."""
         horizon = self._ledger.horizon
         self._cost += 2 * _LOOKUP_COST
-        is_removed = version <= horizon.removed[0]
+        is_removed = version <= max(horizon.removed[0], self._salvaged)
         level = StoredReplay(self._tables.database, horizon).levels.get(key) if is_removed else None
         if level is None:
             raise _BrokenLink(f"the lines of {key[0]!r} at {key[1]!r} break off at seq {version}")

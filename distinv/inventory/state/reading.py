@@ -302,6 +302,9 @@ class Reader:
         rows = self._tables.database.reservations.scan((), (removed_id,)) if removed_id else ()
         encoded = msgspec.msgpack.encode(reference)
         older = list(islice((number for number, _, body in rows if encoded in body), most + 1))
+        if self._tables.database.state.salvage.gaps:
+            live = self._tables.reservations.rows.live.values()
+            older += [row.id for row in live if row.reference == reference]
         if len(seqs) + len(older) > most:
             return None
         return set(older) | {
@@ -319,6 +322,8 @@ class Reader:
             after = query.after
             if after is None or (number < after if query.newest_first else number > after):
                 row = rows.live.get(number) or rows.read(number)
+                if row is None and number <= self._tables.database.state.salvage.last_reservation:
+                    continue
                 if row is None:
                     raise StoreDamaged(f"the store is damaged: reservation {number} is missing")
                 yield row
@@ -364,6 +369,7 @@ class Reader:
         end = ledger.end(self.seq)
         archived_to = ledger.horizon.seq
         oldest = max(archived_to, count_back(self.skips, self.seq, self._limits.watch_commands))
+        oldest = max(oldest, self._tables.database.state.salvage.seq)
         after = query.after if query.after is not None else end
         if is_lost(self.skips, after[0]):
             # Protocol 2 clients cannot see `lost`, but they stop when their position is before
