@@ -7,13 +7,10 @@ from collections.abc import Iterator
 from shlex import quote
 from typing import TYPE_CHECKING
 
-import msgspec
-
 from distinv._util.times import format_time
 from distinv.cli.options import Commands, add_json, utf8_path
 from distinv.cli.output import show_lines
 from distinv.cli.progress import showing_progress
-from distinv.model import datetime_of
 
 if TYPE_CHECKING:
     from distinv.runtime.salvage import Salvaged
@@ -36,6 +33,8 @@ def add_to(commands: Commands) -> None:
 
 
 def _salvage(options: argparse.Namespace) -> int:
+    import msgspec
+
     from distinv.runtime.salvage import salvage
 
     with showing_progress():
@@ -55,6 +54,8 @@ def _salvage(options: argparse.Namespace) -> int:
 
 
 def _losses(found: Salvaged) -> Iterator[str]:
+    from distinv.model import datetime_of
+
     for gap in found.lost:
         since = format_time(datetime_of(gap.since_us)) if gap.since_us else "the beginning"
         until = format_time(datetime_of(gap.until_us))

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 import anyio
 import anyio.to_thread
-from attrs import evolve
+from attrs import evolve, fields_dict
 
 from distinv._util.clock import monotonic_us
 from distinv._util.deprecation import renamed_members
@@ -34,7 +34,7 @@ from distinv.client.status import (
     cluster_status,
     known_servers,
 )
-from distinv.config import SECOND, Config, lan, text_name
+from distinv.config import SECOND, Config, Limits, lan, text_name
 from distinv.credentials import (
     SEEN,
     Claims,
@@ -495,11 +495,13 @@ class InventoryClient(AsyncInventory):
             changes: New values for fields of `SharedLimits`. Pass none to only read the limits.
 
         Raises:
-            ConfigError: A name or a value is invalid.
+            ConfigError: A limit is not shared, or a value is invalid.
             InvalidRequest: The change needs `confirmed`, or a server runs an earlier release.
             PermissionDenied: The credential lacks the right `operate`.
             OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
         """
+        if unknown := changes.keys() - fields_dict(Limits).keys():
+            raise TypeError(f"limits() got an unexpected keyword argument {min(unknown)!r}")
         named_limits(changes)
         text = json.dumps({name: int(min(value, NUMBER_MAX)) for name, value in changes.items()})
         answer = await self._admin_request("limits", None, timeout, confirmed=confirmed, name=text)

@@ -75,6 +75,7 @@ NO_NAMES = {
     "backup",
     "archive",
     "restore",
+    "salvage",
     "recover",
     "keygen",
     "key",
