@@ -65,8 +65,13 @@ class VersionGate:
 
     @property
     def confirmed(self) -> bool:
-        """Whether every member, including each expected learner, has responded to this leader."""
-        return not self._unconfirmed()
+        """Whether every member, including each expected learner, has responded to this leader.
+
+        An unused cluster that this process helped to bootstrap does not wait. Its first commands
+        would otherwise race with the slowest member, and could run under the oldest protocol.
+        """
+        is_new = self._node.bootstrap_write_id > 0 and not self._node.has_client_data
+        return is_new or not self._unconfirmed()
 
     def _unconfirmed(self) -> list[NodeId]:
         silent = [peer for peer, each in self._leader.followers if each.joined_empty is None]
