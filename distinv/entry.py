@@ -72,7 +72,7 @@ class EntryKind(IntEnum):
     """Dissolves this cluster in favor of another cluster with the same name.
 
     The payload is a `Successor`. The entry takes effect when it is committed, and later entries
-    have no effect. Only a cluster whose log has no client commands can be dissolved.
+    have no effect. Only a cluster without client data can be dissolved.
     """
 
 

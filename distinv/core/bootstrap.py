@@ -235,7 +235,9 @@ class Bootstrap:
             return [ProposalChosen(self.accepted)]
         silent = now - self._last_contact_at > self._timing.link_idle_us
         other = beacon.leader and silent and self._existing != self._joins
-        if beacon.cluster_id == self._existing:
+        if self.accepted is not None:
+            self._existing = self._existing or beacon.cluster_id  # Joined if the proposal fails.
+        elif beacon.cluster_id == self._existing:
             self._last_contact_at = now
         elif not self._existing or other:
             self._existing, self._last_contact_at = beacon.cluster_id, now
@@ -243,12 +245,14 @@ class Bootstrap:
             return [found] if self._draft is None else [*self._abandon(now), found]
         return []
 
-    def wait(self, now: int) -> None:
+    def on_incompatible(self, beacon: Beacon, now: int) -> None:
         """Postpone bootstrapping while an incompatible server uses the same cluster name.
 
-        That server can neither join the new cluster nor safely be left out.
+        That server cannot be a founder. It is left out only if it is uninitialized and its group is
+        smaller than `expect`. Of two groups, at most the larger one therefore proceeds.
         """
-        self._propose_at = max(self._propose_at, now + self._peer_timeout_us)
+        if beacon.cluster_id or len(beacon.blank_peers) + 1 >= self._expect:
+            self._propose_at = max(self._propose_at, now + self._peer_timeout_us)
 
     def _forget_at(self, address: Address | None, source: NodeId) -> None:
         """Forget any other server that was seen at `address`.
@@ -277,8 +281,10 @@ class Bootstrap:
             return [_rejection(source, cluster_id)]
         if pending is not None or self._existing not in (0, cluster_id):
             return self._reject(source, cluster_id)
-        votes = self._self_id in proposal.ids
-        if votes and self._expect and len(proposal.voters) != self._odd(self._expect):
+        # With the same `expect`, the size can differ only through `voters_max`, which is harmless.
+        peer = self._uninitialized.get(source)
+        checks_size = self._self_id in proposal.ids and not (peer and peer.expect == self._expect)
+        if checks_size and self._expect and len(proposal.voters) != self._odd(self._expect):
             # Reject the proposal rather than ignore it, so that its proposer is free to propose
             # again.
             return [
@@ -310,7 +316,7 @@ class Bootstrap:
         pending = self._pending
         if pending is None or answer.cluster_id != pending.cluster_id:
             return []
-        if source not in self._awaited():
+        if source not in (self._awaited() if answer.accepted else self._asked()):
             return []
         self._last_contact_at = now
         if not answer.accepted:
@@ -376,15 +382,17 @@ class Bootstrap:
         """The proposal that this server has made or accepted."""
         return self.accepted if self._draft is None else self._draft.proposal
 
-    def _awaited(self) -> dict[NodeId, str]:
-        """Return the ids and names of the servers that have yet to confirm the pending proposal."""
+    def _asked(self) -> dict[NodeId, str]:
+        """Return the ids and names of the other servers that must confirm the pending proposal."""
         if self._draft is not None:
-            asked = self._draft.founders
-        else:
-            assert self.accepted is not None
-            asked = {NodeId(each.node): each.name for each in self.accepted.voters}
-        agreed = (*self._agreed, self._self_id)
-        return {node: name for node, name in asked.items() if node not in agreed}
+            return self._draft.founders
+        assert self.accepted is not None
+        voters = self.accepted.voters
+        return {NodeId(each.node): each.name for each in voters if each.node != self._self_id}
+
+    def _awaited(self) -> dict[NodeId, str]:
+        """Return those of the asked servers that have yet to confirm."""
+        return {node: name for node, name in self._asked().items() if node not in self._agreed}
 
     def _offer(self, proposal: VoterSet, now: int) -> list[BootstrapAction]:
         self._offer_at = now + self._timing.retry_us
@@ -394,7 +402,9 @@ class Bootstrap:
         awaited = self._awaited()
         if self._draft is not None and any(node not in self._uninitialized for node in awaited):
             return self._abandon(now)
-        offers = [SendOffer(node, BootstrapOffer(proposal)) for node in awaited]
+        # A voter that has confirmed may have learned since then that the proposal has failed.
+        targets = self._asked() if self._draft is None else awaited
+        offers = [SendOffer(node, BootstrapOffer(proposal)) for node in targets]
         return [*offers, *self._warn_if_stuck(now)]
 
     def _maybe_propose(self, now: int) -> list[BootstrapAction]:
@@ -408,15 +418,18 @@ class Bootstrap:
             return []
         found = self._eligible(self._expect)
         if len(found) < self._expect:
-            if now - self._waiting_logged_at < self._timing.beacon_us:
-                return []
-            self._waiting_logged_at = now
-            return [
-                LogMessage("info", f"waiting for servers: found {len(found)} of {self._expect}")
-            ]
-        if any(self._yields_to(node, now) for node in self._uninitialized):
-            return []
+            return self._log_waiting(f"servers: found {len(found)} of {self._expect}", now)
+        for node, peer in sorted(self._uninitialized.items()):
+            if self._yields_to(node, now):
+                self._waiting_logged_at = max(self._waiting_logged_at, self._peers_ready_at)
+                return self._log_waiting(f"server {peer.name} to propose the cluster", now)
         return self._propose(found[: self._odd(self._expect or len(found))], now)
+
+    def _log_waiting(self, awaited: str, now: int) -> list[BootstrapAction]:
+        if now - self._waiting_logged_at < self._timing.beacon_us:
+            return []
+        self._waiting_logged_at = now
+        return [LogMessage("info", f"waiting for {awaited}")]
 
     def _eligible(self, expect: int) -> list[NodeId]:
         """Return the servers that count toward `expect`: this one first, and the others by id."""
@@ -532,7 +545,7 @@ class Bootstrap:
     def _well_formed(self, proposal: VoterSet) -> bool:
         ids = proposal.ids
         return (
-            0 < len(ids) <= self._limits.voters_max
+            0 < len(ids) <= max(self._limits.voters_max, self._limits.servers_max)
             and len(ids) % 2 == 1
             and list(ids) == sorted(set(ids))
             and proposal.cluster_id > 0

@@ -21,7 +21,7 @@ def on_beacon(node: Replica, event: BeaconSeen) -> None:
         return
     if node.limit_options.excludes(beacon):
         if node.bootstrap is not None:
-            node.bootstrap.wait(node.now)
+            node.bootstrap.on_incompatible(beacon, node.now)
         return
     if node.bootstrap is not None:
         run_bootstrap_actions(

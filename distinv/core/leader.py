@@ -132,9 +132,7 @@ class Leader:
                 self._append(EntryKind.COMMANDS, encode_batch([]), time_us)
 
     def append_noop(self) -> None:
-        """Append a no-op for a health check. Unlike an empty batch, a no-op does not count as
-        client data.
-        """
+        """Append a no-op for a health check."""
         log = self._node.log
         if self._node.commit == log.last_index and not self.transferring and log.dissolved is None:
             self._append(EntryKind.NOOP, b"", log.last_time_us)

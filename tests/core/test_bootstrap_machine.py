@@ -357,6 +357,35 @@ def test_stuck_bootstrap_warns_once_a_minute() -> None:
     assert "remove its data directory" in text
 
 
+def test_founder_names_the_silent_proposer_although_other_servers_respond() -> None:
+    machine = bootstrap(3, record=BootstrapRecord(proposal(10, 1, 2, 3), ()))
+    for now in (0, MINUTE):
+        machine.on_response(NodeId(2), BootstrapReply(10, True, None), now)
+        machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), now)
+    (warning,) = [each for each in machine.on_deadline(MINUTE) if isinstance(each, LogMessage)]
+    assert "no response from s1 for 60 s" in warning.text
+
+
+def test_server_names_the_peer_that_fails_to_propose() -> None:
+    machine = listened(2, 1, 3)
+    for node in (1, 3):
+        machine.on_beacon(NodeId(node), beacon(node, sees=(2, 3)), MINUTE)
+    assert machine.on_deadline(MINUTE) == [
+        LogMessage("info", "waiting for server s1 to propose the cluster")
+    ]
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "sees", "proposes"), [(0, (8,), True), (0, (7, 8), False), (77, (), False)]
+)
+def test_incompatible_servers_block_bootstrap_unless_they_are_few_and_uninitialized(
+    cluster_id: int, sees: tuple[int, ...], proposes: bool
+) -> None:
+    machine = listened(1, 2, 3)
+    machine.on_incompatible(beacon(9, cluster_id=cluster_id, sees=sees), WINDOW_US)
+    assert bool(offers(machine, 2 * WINDOW_US)) is proposes
+
+
 def test_rejected_proposals_back_off_exponentially() -> None:
     """The backoff ends when a server that rejected them restarts and lists this server in its
     beacon.

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from first_starts import MS, TIMEOUT_US, FirstStart, NewServer, main
+from attrs import evolve
+from first_starts import MS, SALE, TIMEOUT_US, FirstStart, NewServer, main
 from sweeps import sweep
 
 from distinv.entry import NodeId
 from distinv.storage.memory import MemoryStorage
+from distinv.testing.virtual_hosts import Client
 
 
 def numbered(*expects: int, delay_us: int = 20 * MS) -> tuple[FirstStart, list[NewServer]]:
@@ -16,6 +18,11 @@ def numbered(*expects: int, delay_us: int = 20 * MS) -> tuple[FirstStart, list[N
     for number, server in enumerate(network.servers, 1):
         server.id = NodeId(number)
     return network, network.servers
+
+
+def set_limits(servers: list[NewServer], **limits: int) -> None:
+    for server in servers:
+        server.config = evolve(server.config, limits=evolve(server.config.limits, **limits))
 
 
 @pytest.mark.parametrize("first_seed", sweep(range(10, 210, 10), default=1))
@@ -118,3 +125,55 @@ def test_member_whose_only_seed_is_a_follower_finds_the_leader() -> None:
     last.seeds = [next(each for each in servers[:3] if not each.serves)]
     last.launch()
     network.finish(servers)
+
+
+@pytest.mark.parametrize("expect", [3, 0])
+def test_spare_server_with_other_shared_limits_does_not_block_bootstrap(expect: int) -> None:
+    network, servers = numbered(expect, 3, 3, 3)
+    set_limits(servers[:1], sessions_max=77)
+    network.launch(servers)
+    network.finish(servers)
+
+
+def test_two_complete_groups_with_different_shared_limits_both_wait() -> None:
+    network, servers = numbered(*[3] * 6)
+    set_limits(servers[:3], sessions_max=77)
+    network.launch(servers)
+    network.run(5_000 * MS)
+    assert not network.clusters
+
+
+@pytest.mark.parametrize("limited", [[1], [0, 1, 3]])
+def test_servers_with_different_voters_max_form_one_cluster(limited: list[int]) -> None:
+    network, servers = numbered(*[5] * 5)
+    set_limits([servers[each] for each in limited], voters_max=3)
+    network.launch(servers)
+    network.finish(servers)
+
+
+def test_founder_that_missed_a_withdrawal_joins_although_the_proposer_is_gone() -> None:
+    network, servers = numbered(*[3] * 5)
+    proposer, cut_off, silent = servers[0], servers[3], servers[4]
+    network.launch(servers)
+    network.run(1_400 * MS)
+    silent.crash()
+    network.run(1_500 * MS)  # The other founders accept, and confirm that to each other.
+    network.partition([cut_off], servers)
+    assert network.run(TIMEOUT_US, lambda: servers[1].logged("starting over"))
+    proposer.crash()
+    silent.launch()
+    assert network.run(TIMEOUT_US, lambda: network.clusters)
+    network.blocked.clear()
+    network.finish(servers[1:])
+
+
+def test_rejection_right_after_the_first_election_is_not_client_data() -> None:
+    network, servers = numbered(3, 3, 3)
+    network.launch(servers)
+    assert network.run(TIMEOUT_US, lambda: network.clusters)
+    network.partition([servers[2]], servers)  # This founder has yet to respond to a leader.
+    network.sellers[servers[0]].stop()
+    till = Client(network, targets=lambda: [servers[0].address])
+    assert till.wait(till.session.submit(SALE[-1].encode(), network.now, TIMEOUT_US))
+    leader = next(each for each in servers if each.serves)
+    assert (leader.machine.seq, leader.engine.node.has_client_data) == (1, False)
