@@ -203,6 +203,12 @@ class Timing:
     """
     store_flush_us: int = 200 * MILLISECOND
     """Maximum time from the first entry of a store transaction to its commit."""
+    compare_us: int = 1 * SECOND
+    """Interval at which servers compare their states. It must be the same on all servers."""
+    scrub_step_us: int = 100 * MILLISECOND
+    """Interval between two steps of the scrub. A step checks rows for about a millisecond."""
+    scrub_pause_us: int = 600 * SECOND
+    """Pause between two passes of the scrub over the whole store."""
 
 
 @frozen(kw_only=True, cache_hash=True)

@@ -20,6 +20,7 @@ from distinv.client.status import (
     low_disk,
     other_limits,
     put_back,
+    store_problems,
 )
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, SECOND
 from distinv.transport.api import Address
@@ -64,6 +65,11 @@ _ROLLBACK_ADVICE = (
     "`distinv restore` to restore a whole cluster. You can delete the outdated-… directory once "
     "it is no longer needed"
 )
+_DAMAGE_ADVICE = (
+    "Start any stopped servers, because a repair needs an intact copy. If this persists, keep all "
+    'data directories and see "Damaged stores" in the manual'
+)
+_REPAIRED = "has replaced a damaged store since it started. Check its disk and memory"
 CLOCKS_DIFFER_US = 15 * SECOND
 """Smallest clock difference that is reported as a problem.
 
@@ -97,6 +103,8 @@ def diagnose(
         found += [_joining(blank)] if blank else []
         found += _clocks(members)
         found += _duplicate_clusters(cluster, best.cluster_id, seen)
+    found += [bad(f"{each}. {_DAMAGE_ADVICE}") for each in store_problems(replies)]
+    found += [warning(f"{each.name} {_REPAIRED}") for each in replies if each.repairs]
     found += map(bad, low_disk(replies))
     found += [
         bad(f"{each.name} {each.snapshot_problem}") for each in replies if each.snapshot_problem

@@ -11,6 +11,7 @@ from distinv.cli.help import describe_default
 from distinv.cli.options import Commands, add_client, with_client
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, UNAVAILABLE
+from distinv.errors import Unavailable
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -41,7 +42,7 @@ def add_to(commands: Commands) -> None:
         "--check",
         action="store_true",
         help="health check: print one line, and exit with 0 only if the cluster can commit and "
-        "read",
+        "read, and no store is damaged",
     )
     parser.add_argument(
         "--digest",
@@ -73,11 +74,13 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, bool]:
-    """Check that the cluster can read and commit.
+    """Check that the cluster can read and commit, and that its stores are intact.
 
     Return the current seq, and whether the leader supports the commit test.
     """
     page = await client.list_items(limit=1, timeout=timeout)
+    if problems := (await client.cluster(digest=False, timeout=timeout)).store_problems:
+        raise Unavailable(f"{'; '.join(problems)}. Run `distinv doctor`.")
     return page.as_of, await client.check_commits(timeout=timeout)
 
 
@@ -100,7 +103,7 @@ def show(found: ClusterStatus, *, digest: bool = False) -> None:
         say(f"free disk space: {', '.join(free)}")
     for line in (*found.log_problems, *found.log_warnings, *found.other_limits, *found.put_back):
         say(line)
-    for line in (*found.low_disk, *found.filling_limits, *found.forks):
+    for line in (*found.store_problems, *found.low_disk, *found.filling_limits, *found.forks):
         say(line)
     for line in (*found.chosen_plugins, *found.mixed_plugins, *found.missing_plugins):
         say(line)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Self
 
-from attrs import define
+from attrs import define, field
 
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.transport.api import Address
@@ -61,6 +61,7 @@ class Server:
     """Time when the client last failed to find the server behind the named addresses."""
     follows: int | None = None
     """Id of the server's leader, 0 if it has none, or None if this is unknown."""
+    suspect: bool = field(default=False, kw_only=True)
     role: str = ""
     """Role as reported by the servers, such as leader, follower, learner or unreachable."""
     votes: bool | None = None
@@ -164,6 +165,7 @@ class ServerTable:
             if server.role == "unreachable" != info.role:
                 server.explored_at = None
             server.role, server.votes, server.lag = info.role, info.votes, info.lag
+            server.suspect = info.suspect
             if info.no_quorum_us is not None:
                 server.set_time_without_leader(info.no_quorum_us, now)
 

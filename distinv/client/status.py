@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import combinations
 
 from attrs import field, frozen
 
@@ -63,6 +64,8 @@ class KnownServer:
 
     None if the client has not reached the server, or if the transport plugin names no medium.
     """
+    suspect: bool = False
+    """Whether the server's store is damaged, or differs from another server's."""
 
 
 @frozen
@@ -196,6 +199,8 @@ class ClusterStatus:
     """One message for each election or multicast that is installed on only some servers."""
     chosen_plugins: tuple[str, ...] = ()
     """A message for each plugin that has been selected with `InventoryClient.switch`."""
+    store_problems: tuple[str, ...] = ()
+    """One message for each store that is damaged, or that differs from another server's."""
 
 
 def cluster_status(
@@ -256,6 +261,7 @@ def cluster_status(
         ),
         tuple({line: None for reply in replies if reply.log for line in reply.log.warnings}),
         low_disk=low_disk(replies),
+        store_problems=store_problems(replies),
         forks=tuple([_describe_forks(reply) for reply in replies if reply.forks]),
         filling_limits=tuple(map(describe_use, filling_limits(replies))),
         chosen_plugins=chosen_plugins(replies),
@@ -360,6 +366,25 @@ def put_back(replies: Sequence[StatusReply]) -> tuple[str, ...]:
     )
 
 
+def store_problems(replies: Sequence[StatusReply]) -> tuple[str, ...]:
+    """Return a message for each bad store, including those of servers that did not reply."""
+    listed = [info for reply in replies for info in reply.servers if info.suspect]
+    found = {info.node: f"{info.name} has a damaged or disputed store" for info in listed}
+    found |= {
+        each.node: each.store_problem and f"{each.name} {each.store_problem}" for each in replies
+    }
+    # Older servers do not compare their states themselves.
+    differing = [
+        f"{one.name} and {other.name} have different states at entry {one.applied}"
+        for one, other in combinations(
+            [each for each in replies if each.state_digest and not each.forks], 2
+        )
+        if (one.cluster_id, one.applied) == (other.cluster_id, other.applied)
+        and one.state_digest != other.state_digest
+    ]
+    return tuple(sorted(filter(None, found.values())) or differing)
+
+
 def low_disk(replies: Sequence[StatusReply]) -> tuple[str, ...]:
     """Return a message for each server whose disk is nearly full."""
     least, most = _LOW_DISK_BYTES
@@ -436,6 +461,7 @@ def known_servers(
             each.role != UNREACHABLE,
             each.node == current,
             None if each.source_address is None else medium_of(each.source_address),
+            each.suspect,
         )
         for each in servers
     ]

@@ -10,7 +10,7 @@ from distinv.core.replica import Replica
 
 def on_store_durable(node: Replica, event: StoreDurable) -> None:
     """Drop the entries that are durable in the store, except recent ones kept for peers."""
-    if node.compact(event.index):
+    if node.compact(event.index, event.keep_recent):
         node.refresh_voters()
 
 

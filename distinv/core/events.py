@@ -87,6 +87,14 @@ class StoreDurable(_Value, frozen=True):
     """The store is durable up to `index`, so the log entries up to there may be dropped."""
 
     index: int
+    keep_recent: bool = True
+    """Whether to keep recent entries for servers that lag."""
+
+
+class Withdraw(_Value, frozen=True):
+    """Stop serving clients because the store is bad, or resume."""
+
+    withdrawn: bool
 
 
 class Installed(_Value, frozen=True):
@@ -196,6 +204,7 @@ Event: TypeAlias = (
     | Persisted
     | EntryApplied
     | StoreDurable
+    | Withdraw
     | Installed
     | Submit
     | Tick

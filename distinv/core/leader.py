@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from distinv._util.throttle import Throttle
 from distinv.core.events import (
+    DropSubmissions,
     LeaderChanged,
     MembersChanged,
     NotAppended,
@@ -75,7 +76,7 @@ class Leader:
         """Whether the no-op is committed and applied, so that clients may be served."""
         self.leavers_known_at = 0
         """Time by which this leader should have received all pending requests to leave."""
-        self._noop_index = node.log.last_index + 1
+        self._noop_index = self._serve_from = node.log.last_index + 1
         self._peers: dict[NodeId, FollowerProgress] = {
             peer: FollowerProgress(
                 *(Mode.STREAM, node.now, node.now),
@@ -438,11 +439,20 @@ class Leader:
     def maybe_serve(self) -> None:
         """Start serving once the store has applied this leader's no-op."""
         node = self._node
-        if not self.serving and node.applied >= self._noop_index:
+        if not self.serving and node.applied >= self._serve_from and not node.withdrawn:
             self.serving = node.serving = True
             self.leavers_known_at = node.now + 2 * node.timing.heartbeat_us
             node.log_message(f"serving clients in term {self.ballot.term}")
             node.emit(LeaderChanged(node.self_id, self.ballot, True))
+
+    def stop_serving(self) -> None:
+        """Accept no commands until all entries so far are applied, but continue to replicate."""
+        node = self._node
+        self.serving = node.serving = False
+        self._serve_from = node.log.last_index
+        node.emit(DropSubmissions())
+        node.emit(NotAppended(self.take_queue(), "no_leader"))
+        node.emit(LeaderChanged(node.self_id, self.ballot, False))
 
     # --- reads --------------------------------------------------------------------------------
 
@@ -577,6 +587,7 @@ class Leader:
             self.gate.refresh()
             self._check_reachability()
             self.transfer.maybe_preempt()
+            self.transfer.maybe_withdraw()
         self.changes.on_time()
         self.transfer.on_time()
 

@@ -71,11 +71,16 @@ class LeadershipTransfer:
         """Return the other voters that could take over as leader.
 
         Only the latest voter set counts, because voters outside it are about to lose their votes.
+        A withdrawn server would only hand leadership back.
         """
         node = self._node
         current = node.membership.current()
         assert current is not None, "the leader has no voter set"
-        return [peer for peer in node.other_voters() if peer in current.ids]
+        return [
+            peer
+            for peer in node.other_voters()
+            if peer in current.ids and not node.damaged.get(peer)
+        ]
 
     def best_successor(self, among: Collection[NodeId] | None = None) -> NodeId | None:
         """Return the best successor among the reachable voters, or None.
@@ -132,6 +137,11 @@ class LeadershipTransfer:
             if peer > node.self_id and clock_agrees and self._is_eligible(peer):
                 self.begin(peer)
                 return
+
+    def maybe_withdraw(self) -> None:
+        """If this server has withdrawn, transfer leadership to a server that can serve clients."""
+        if self._node.withdrawn and (fit := [*filter(self._is_eligible, self.successors())]):
+            self.begin(self.best_successor(fit))
 
     def _is_eligible(self, peer: NodeId) -> bool:
         """Return whether the peer is a good target for an automatic leadership transfer.

@@ -50,6 +50,7 @@ from distinv.core.events import (
     TimeReached,
     TransferLeadership,
     VoteChange,
+    Withdraw,
 )
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
@@ -336,6 +337,13 @@ def _on_applied(node: Node, event: EntryApplied) -> None:
         node.role.maybe_serve()
 
 
+def _on_withdraw(node: Node, event: Withdraw) -> None:
+    node.withdrawn = event.withdrawn
+    if isinstance(node.role, Leader):
+        node.role.stop_serving()
+        node.role.maybe_serve()
+
+
 def _on_submit(node: Node, event: Submit) -> None:
     if isinstance(node.role, Leader):
         node.role.submit(event.commands)
@@ -567,6 +575,7 @@ _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     EntryApplied: _on_applied,
     StoreDurable: compaction.on_store_durable,
     Installed: compaction.on_installed,
+    Withdraw: _on_withdraw,
     Submit: _on_submit,
     Tick: _on_tick,
     AppendNoop: _on_append_noop,

@@ -142,6 +142,8 @@ class Reconfiguration:
 
     def _check_promotion(self, server: NodeId) -> str | None:
         maximum, voting = self._node.limits.voters_max, self._voting()
+        if server in self._node.damaged:
+            return self._damage_error(server)
         if len(voting) >= maximum:
             return f"the cluster already has the maximum of {maximum} voters"
         others = self._others_than(server)
@@ -192,7 +194,12 @@ class Reconfiguration:
     def _transfer_error(self, target: NodeId | None) -> str:
         if target is None:
             return "no other voter is available to take over: start or promote another server first"
+        if target in self._node.damaged:
+            return self._damage_error(target)
         return f"{self._leader.name_of(target)} has no vote and cannot lead: promote it first"
+
+    def _damage_error(self, server: NodeId) -> str:
+        return f"the store of {self._leader.name_of(server)} needs repair; see `distinv status`"
 
     def on_transfer_aborted(self) -> None:
         for request_id in self._transfers:
@@ -346,7 +353,7 @@ class Reconfiguration:
             votes = peer in voting
             assert progress is not None, "the leader has no progress record for a voter"
             silent_us = node.now - progress.last_heard
-            if not votes and silent_us > timing.quorum_us:
+            if not votes and (silent_us > timing.quorum_us or peer in node.damaged):
                 continue
             keeps_up = progress.verified >= self._commits[0][1]
             settled_us = 0 if replacing or peer in wanted else timing.promote_after_us

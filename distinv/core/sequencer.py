@@ -64,6 +64,8 @@ class Sequencer(ABC):
     """Whether the servers need an election and a multicast."""
     multicast = ""
     """The value of `HeartbeatAck.multicast`, which the engine keeps up to date."""
+    needs_snapshot = False
+    """Whether the snapshot in a shared log must be fetched."""
 
     def __init__(self, startup: Startup) -> None:
         recovered, applied = startup.recovered, startup.applied
@@ -105,6 +107,15 @@ class Sequencer(ABC):
         """Whether this server has lost data that it acknowledged under its current id. If so, it
         takes no further part in the protocol (invariant 12).
         """
+        # The engine maintains the following fields; see `server/repair.py`.
+        self.has_store = True
+        self.is_suspect = False
+        """Whether the store is damaged or disputed, and so must not be copied."""
+        self.is_repairing = False
+        """Whether a replacement for the store is being fetched from another server."""
+        self.withdrawn = False
+        self.damaged: dict[NodeId, bool] = {}
+        """The other servers with a suspect store, and whether each has withdrawn."""
         self._out: list[Effect] = []
         self.snapshot_write_id = 0
         """Id of the write that restarts the journal after the latest snapshot."""
@@ -285,17 +296,16 @@ class Sequencer(ABC):
         """
         return time_us + writes * self.durability.slowest_us
 
-    def compact(self, store_index: int) -> bool:
+    def compact(self, store_index: int, keep_recent: bool = True) -> bool:
         """Drop the entries that are durable in the store, except for the most recent. Return
         whether any were dropped.
         """
         limits, log = self.limits, self.log
-        index = min(
-            store_index,
-            self.applied,
-            self.durability.durable_index,
-            log.compactable_index(limits.log_keep_entries, limits.log_keep_bytes),
-        )
+        index = min(store_index, self.applied, self.durability.durable_index)
+        if keep_recent:
+            index = min(
+                index, log.compactable_index(limits.log_keep_entries, limits.log_keep_bytes)
+            )
         if index <= log.base.index:
             return False
         base = log.base_at(index)

@@ -401,7 +401,8 @@ class Cluster:
         return self._require_driver().engine
 
     def _is_ready(self) -> bool:
-        return self.is_leader or self.leader not in (None, self.node_id)
+        follows = self.leader not in (None, self.node_id)
+        return self.is_leader or (follows and not self._engine.node.withdrawn)
 
     def _raise_failure(self) -> None:
         failure = self._require_driver().failure

@@ -30,13 +30,12 @@ from distinv.core.events import InvariantBroken, LeaderChanged, LogEvent
 from distinv.core.leader import Leader
 from distinv.discovery.api import Discovery
 from distinv.entry import NodeId, SnapshotHead
-from distinv.errors import DistinvError, StorageError
+from distinv.errors import DistinvError, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import MEMORY
 from distinv.runtime.instrumentation import Measurements, counters_of, disk_space, tick_of
 from distinv.runtime.observers import LOGGER, ObserverGroup, Started, Stopped
 from distinv.runtime.resources import Resources
-from distinv.runtime.snapshots import Snapshots, replace_store
+from distinv.runtime.snapshots import FileSnapshots, Snapshots, replace_store
 from distinv.runtime.storage_thread import CommitSignal, Committer, StorageInline, StorageThread
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.dissolving import Dissolved, ResetReason
@@ -159,9 +158,8 @@ class Driver:
                     if self._measurements is not None:
                         self._publish_started()
                         self._start(self._tick)
-                    machine = self.engine.machine
-                    if isinstance(machine, StateMachine) and machine.path != MEMORY:
-                        self._start(self._measure_disk, machine.path)
+                    if isinstance(self._snapshots, FileSnapshots):
+                        self._start(self._measure_disk, str(self._snapshots.data_dir))
                     self._start(self._read, self._transport)
                     self._start(self._read_discovery)
                     self._start(self._read_storage)
@@ -348,7 +346,7 @@ class Driver:
             await self._run_blocking(lambda: snapshots.verify(head))
         except StorageError as error:
             snapshots.discard()
-            backoff_s = engine.snapshot_rejected(monotonic_us()) // SECOND
+            backoff_s = engine.snapshot_rejected(error, monotonic_us()) // SECOND
             self._observer_group.log(
                 f"cannot use the received snapshot: {error}; retrying in {backoff_s} s",
                 "warning",
@@ -412,7 +410,12 @@ class Driver:
         assert isinstance(machine, StateMachine)
         self._jobs += 1
         try:
-            return await self._run_blocking(self._snapshots.maker(machine), abandon=True)
+            return await self._run_blocking(
+                self._snapshots.maker(machine, verify=True), abandon=True
+            )
+        except StoreDamaged as damage:
+            self.engine.repair.on_damage(damage)
+            raise
         finally:
             self._jobs -= 1
 
@@ -526,7 +529,7 @@ class Driver:
         applier, flush_entries = self.engine.applier, self._limits.store_flush_entries
         at, until = now, now + _ANSWER_US
         while applier.waiting and at < until:
-            applier.apply_next(now)
+            self.engine.apply_more(now)
             self._unflushed += 1
             if self._unflushed >= flush_entries or applier.machine.flush_due:
                 self._flush()
@@ -537,7 +540,7 @@ class Driver:
 
     def _flush(self) -> None:
         self._unflushed, self._flush_at = 0, None
-        self.engine.machine.flush()
+        self.engine.flush()
 
     def _execute(self, turn: Turn) -> None:
         if turn.write is not None:
@@ -559,7 +562,14 @@ class Driver:
             self._start(self._log_worker.run, self.engine.log_requests.pop(0))
         node = self.engine.node
         transferring = type(node.role) is Leader and node.role.transfer.target is not None
-        view = (node.role, transferring, node.leader, node.leader_ballot, node.serving)
+        view = (
+            node.role,
+            transferring,
+            node.leader,
+            node.leader_ballot,
+            node.serving,
+            node.withdrawn,
+        )
         if turn.lines or self._measurements is not None or view != self._view:
             self._publish(turn, view)
 

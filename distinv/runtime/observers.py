@@ -99,6 +99,12 @@ class Tick:
     """The `free_bytes` and `total_bytes` of the data directory's file system."""
     limit_use: tuple[LimitUse, ...] = ()
     """The `name`, `used` and `maximum` of each limit that can fill up."""
+    store_problem: str = ""
+    """The reason why the store is damaged or disputed, if it is."""
+    withdrawn: bool = False
+    """Whether the server serves no clients until its store is repaired."""
+    repairs: int = 0
+    """Number of times that the server has replaced a damaged store since it started."""
 
 
 @frozen

@@ -11,11 +11,14 @@ position. The server's election promise is preserved.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from attrs import evolve
 
 from distinv.entry import EntryKind, SnapshotHead, decode_voters
-from distinv.errors import StorageError
+from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
+from distinv.runtime.snapshots import Snapshots
 from distinv.storage.api import BaseRecord, Recovered
 
 _ADVICE = (
@@ -23,6 +26,30 @@ _ADVICE = (
     "empty data directory, so that it joins as a new server and copies their data. Otherwise, "
     "restore from a backup"
 )
+
+
+def open_store(
+    open_machine: Callable[[], StateMachine],
+    recovered: Recovered,
+    snapshots: Snapshots,
+    where: object,
+) -> tuple[StateMachine, Recovered, BaseRecord | None, str]:
+    """Open the store and `reconcile` it. The last result describes damage that prevented this.
+
+    A member of a cluster then starts on a stand-in, so that it can vote and fetch another store.
+    """
+    try:
+        snapshots.check_not_outvoted()
+        machine = open_machine()
+        try:
+            return machine, *reconcile(machine, recovered, snapshots.installed(), where), ""
+        except BaseException:
+            machine.abandon()
+            raise
+    except StoreDamaged as damage:
+        if recovered.base is None and not recovered.entries:
+            raise
+        return snapshots.stand_in(), recovered, None, str(damage)
 
 
 def reconcile(
@@ -39,9 +66,9 @@ def reconcile(
     position = machine.position
     base = recovered.base.position.index if recovered.base is not None else 0
     if position.index < base:
-        raise StorageError(
+        raise StoreDamaged(
             f"{where}: the store is older than the journal. The store ends at log entry "
-            f"{position.index}, but the journal begins after entry {base}. {_ADVICE}."
+            f"{position.index}, but the journal begins after entry {base}"
         )
     if position.index == 0:
         return recovered, None

@@ -31,6 +31,7 @@ from distinv.runtime.restore import (
     create_data_dir,
     keep_owner,
     not_mounted,
+    outvoted_problem,
     reporting_os_errors,
     resolved,
     store_in,
@@ -220,6 +221,8 @@ def _sort_key(position: Position) -> tuple[Ballot, int]:
 def _prepare(data_dir: Path, folder: Path) -> None:
     """Build the complete new data directory in `folder`, and sync it."""
     _log_of(data_dir)
+    if problem := outvoted_problem(data_dir / STORE_FILE):
+        raise StorageError(f"{problem}; recover from another server's directory")
     if folder.exists():
         # The folder is left over from an interrupted attempt. The old directory is still in place.
         shutil.rmtree(folder)

@@ -26,7 +26,7 @@ from distinv.runtime.archive import finish, is_unfinished, put_back_us, remember
 from distinv.runtime.keyring_file import open_keyring
 from distinv.runtime.observers import ObserverGroup
 from distinv.runtime.ownership import inherit_owner
-from distinv.runtime.reconcile import hash_at, reconcile
+from distinv.runtime.reconcile import hash_at, open_store
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
 from distinv.server.context import Settings
@@ -104,6 +104,8 @@ class Resources:
     """The dissolved clusters that this server used to belong to."""
     keyring: Keyring | None
     """The cluster keys, or None if the server has no key."""
+    damage: str = ""
+    """The reason why `machine` is only a stand-in for the store, or ""."""
     applied: AppliedFile | None = None
     """The `applied` file, or None for an in-memory storage."""
     engine: Engine | None = None
@@ -156,20 +158,23 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
     # Check again, because a recovery may have started before we took the lock.
     check_not_interrupted(plan.data_dir)
     _check_directory(plan, recovered)
-    machine = _open_store(plan, in_memory=inline)
+    limits = plan.config.limits
+    snapshots = MemorySnapshots(limits) if inline else FileSnapshots(plan.data_dir, limits)
+
+    def open_machine() -> StateMachine:
+        kept = storage.open_store(snapshots) if isinstance(storage, KeepsStore) else None
+        return kept or _open_store(plan, in_memory=inline)
+
+    machine, recovered, begun, damage = open_store(
+        open_machine, recovered, snapshots, plan.data_dir
+    )
     try:
-        limits = plan.config.limits
-        snapshots = MemorySnapshots(limits) if inline else FileSnapshots(plan.data_dir, limits)
-        if isinstance(storage, KeepsStore) and (kept := storage.open_store(snapshots)) is not None:
-            machine.abandon()
-            machine = kept
-        recovered, begun = reconcile(machine, recovered, snapshots.installed(), plan.data_dir)
         if begun is not None:
             storage.commit([begun])
         _check_kind_of_log(plan, recovered)
         if inline:
             keyring = None if plan.key is None else Keyring([plan.key])
-            return Resources(storage, inline, recovered, machine, snapshots, (), keyring)
+            return Resources(storage, inline, recovered, machine, snapshots, (), keyring, damage)
         log = plan.observer_group.log
         keyring = None if plan.key is None else open_keyring(plan.data_dir, plan.key, log)
         applied = _open_applied(plan.data_dir, machine, recovered)
@@ -178,7 +183,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         raise
     plan.settings.put_back_us = put_back_us(plan.data_dir)
     gone = remembered(plan.data_dir)
-    return Resources(storage, inline, recovered, machine, snapshots, gone, keyring, applied)
+    return Resources(storage, inline, recovered, machine, snapshots, gone, keyring, damage, applied)
 
 
 def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -> AppliedFile:
@@ -188,7 +193,8 @@ def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -
     still contains that entry.
     """
     mark, position = read_mark(data_dir), machine.position
-    if mark is None or mark.index <= position.index or hash_at(recovered, mark.index) != mark.hash:
+    floor = max(position.index, recovered.base.position.index if recovered.base else 0)
+    if mark is None or mark.index <= floor or hash_at(recovered, mark.index) != mark.hash:
         mark = Mark(position.index, position.hash)
     return AppliedFile(data_dir, mark)
 

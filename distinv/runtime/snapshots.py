@@ -3,6 +3,9 @@
 `snapshot-<n>.sqlite3` is an outgoing copy, which is removed when it is closed or at the next start.
 `incoming.sqlite3` holds the chunks received so far, and `incoming.head` identifies their snapshot,
 so that the transfer can resume after a restart.
+
+`damaged-1/` holds the first store that a repair replaced, and `damaged-2/` the latest. The file
+`outvoted` exists from the moment when a majority contradicts the store until its replacement.
 """
 
 from __future__ import annotations
@@ -19,13 +22,12 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.entry import SnapshotHead
-from distinv.errors import StorageError
+from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import start_writeback, sync_directory, sync_file
 from distinv.inventory.database.schema import open_reader, read_state
 from distinv.inventory.database.snapshot import (
     Snapshot,
-    SnapshotFile,
     install_snapshot,
     verify_snapshot,
 )
@@ -33,7 +35,7 @@ from distinv.inventory.protocol.history import Record
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.server.engine import Engine
-from distinv.server.snapshot_fetch import SnapshotSink
+from distinv.server.maintenance import Stores
 from distinv.sharedlog.events import SnapshotDiffers
 from distinv.storage.failures import disk_failure
 
@@ -48,10 +50,18 @@ _RESERVE_BYTES = 16 << 20
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
 
-class Snapshots(SnapshotSink, Protocol):
+class Snapshots(Stores, Protocol):
     """Creates outgoing snapshots, and turns received chunks into a store."""
 
-    def maker(self, machine: StateMachine) -> Callable[[], Snapshot]: ...
+    def maker(self, machine: StateMachine, *, verify: bool = False) -> Callable[[], Snapshot]: ...
+    def stand_in(self) -> StateMachine: ...
+    def check_not_outvoted(self) -> None:
+        """Raise StoreDamaged if `mark_outvoted` was called for the current store."""
+        ...
+
+    def set_aside(self) -> None:
+        """Move the closed store out of the way. Raises StorageError."""
+        ...
 
     def verify(self, head: SnapshotHead) -> None:
         """Verify the received snapshot and make it durable.
@@ -89,11 +99,17 @@ def replace_store(
     Set `from_log` if the snapshot comes from a shared log. A shared log can lose records, so its
     snapshot is accepted only if it contains the store's last command.
     """
-    if from_log and not snapshots.continues(cast("StateMachine", engine.machine)):
+    differs = False
+    if from_log and head.position.index > engine.node.commit:
+        with suppress(StoreDamaged):
+            differs = not snapshots.continues(cast("StateMachine", engine.machine))
+    if differs:
         snapshots.discard()
         engine.on_log_event(SnapshotDiffers(), now)
     elif engine.wants(head):
         engine.machine.abandon()
+        if engine.repair.damage:
+            snapshots.set_aside()
         engine.installed(snapshots.install(head), head, now)
         return True
     else:
@@ -106,10 +122,11 @@ class FileSnapshots:
     """Snapshot storage in the data directory."""
 
     def __init__(self, data_dir: Path, limits: Limits) -> None:
-        self._data_dir = data_dir
+        self.data_dir = data_dir
         self._limits = limits
         self._incoming = data_dir / _INCOMING
         self._head = data_dir / HEAD_FILE
+        self._outvoted = data_dir / "outvoted"
         self._made = 0
         try:
             for left in data_dir.iterdir() if data_dir.exists() else ():
@@ -120,16 +137,57 @@ class FileSnapshots:
 
     # --- outgoing -----------------------------------------------------------------------------
 
-    def maker(self, machine: StateMachine) -> Callable[[], Snapshot]:
+    def maker(self, machine: StateMachine, *, verify: bool = False) -> Callable[[], Snapshot]:
         """Return a function that snapshots `machine` in a thread. Call this on the loop."""
         self._made += 1
-        write = machine.snapshot_writer(self._data_dir / f"snapshot-{self._made}.sqlite3")
+        path = self.data_dir / f"snapshot-{self._made}.sqlite3"
+        write = machine.snapshot_writer(path)
 
         def make() -> Snapshot:
-            _check_room(self._data_dir)
-            return _unlinked(write())
+            _check_room(self.data_dir)
+            snapshot = write()
+            try:
+                if verify:
+                    verify_snapshot(path, snapshot.head)
+            except StorageError:
+                snapshot.close()
+                raise
+            finally:
+                path.unlink(missing_ok=True)  # A killed process then leaves no file behind.
+            return snapshot
 
         return make
+
+    # --- repair -------------------------------------------------------------------------------
+
+    def stand_in(self) -> StateMachine:
+        return StateMachine(limits=self._limits)
+
+    def mark_outvoted(self) -> None:
+        try:
+            self._outvoted.touch()
+            sync_directory(self.data_dir)
+        except OSError as error:
+            raise disk_failure(self.data_dir, error) from error
+
+    def check_not_outvoted(self) -> None:
+        if self._outvoted.exists():
+            raise StoreDamaged(f"a majority contradicted the store, as {self._outvoted} records")
+
+    def set_aside(self) -> None:
+        data_dir = self.data_dir
+        folder = data_dir / ("damaged-2" if (data_dir / "damaged-1").exists() else "damaged-1")
+        try:
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir()
+            for name in (STORE_FILE, f"{STORE_FILE}-wal"):
+                with suppress(FileNotFoundError):
+                    (data_dir / name).rename(folder / name)
+            sync_directory(folder)
+            sync_directory(data_dir)
+            self._outvoted.unlink(missing_ok=True)
+        except OSError as error:
+            raise disk_failure(data_dir, error) from error
 
     # --- incoming -----------------------------------------------------------------------------
 
@@ -146,7 +204,7 @@ class FileSnapshots:
             self._incoming.touch()
             self._head.write_bytes(msgspec.msgpack.encode(head))
         except OSError as error:
-            raise disk_failure(self._data_dir, error) from error
+            raise disk_failure(self.data_dir, error) from error
 
     def write(self, offset: int, data: bytes) -> None:
         try:
@@ -156,15 +214,15 @@ class FileSnapshots:
                 file.flush()
                 start_writeback(file.fileno(), offset, len(data))
         except OSError as error:
-            raise disk_failure(self._data_dir, error) from error
+            raise disk_failure(self.data_dir, error) from error
 
     def verify(self, head: SnapshotHead) -> None:
         verify_snapshot(self._incoming, head)
         try:  # Sync here, in a thread, so that the loop does not have to wait for it.
             sync_file(self._head)
-            sync_directory(self._data_dir)
+            sync_directory(self.data_dir)
         except OSError as error:
-            raise disk_failure(self._data_dir, error) from error
+            raise disk_failure(self.data_dir, error) from error
 
     def continues(self, machine: StateMachine) -> bool:
         with closing(open_reader(str(self._incoming), immutable=True)) as database:
@@ -172,7 +230,7 @@ class FileSnapshots:
             return _continues(machine, last, read_state(database).horizon)
 
     def install(self, head: SnapshotHead) -> StateMachine:
-        store = self._data_dir / STORE_FILE
+        store = self.data_dir / STORE_FILE
         # The head file stays, because `reconcile` needs it.
         install_snapshot(self._incoming, store)
         return StateMachine(str(store), self._limits)
@@ -188,7 +246,7 @@ class FileSnapshots:
             self._head.unlink(missing_ok=True)
             self._incoming.unlink(missing_ok=True)
         except OSError as error:
-            raise disk_failure(self._data_dir, error) from error
+            raise disk_failure(self.data_dir, error) from error
 
 
 def _check_room(data_dir: Path) -> None:
@@ -214,13 +272,6 @@ def _continues(machine: StateMachine, last: Record | None, horizon: Horizon) -> 
     return horizon.remaining(last) == horizon.remaining(machine.last_record(machine.seq))
 
 
-def _unlinked(snapshot: Snapshot) -> Snapshot:
-    """Unlink the snapshot's open file, so that a killed process leaves no file behind."""
-    if isinstance(snapshot, SnapshotFile):
-        snapshot.path.unlink(missing_ok=True)
-    return snapshot
-
-
 class MemorySnapshots:
     """Snapshot storage for a server that keeps nothing on disk."""
 
@@ -237,9 +288,28 @@ class MemorySnapshots:
         self._data = bytearray()
         self._found: StateMachine | None = None
         self._installed: SnapshotHead | None = None
+        self._limits = limits
+        self._is_outvoted = False
 
-    def maker(self, machine: StateMachine) -> Callable[[], Snapshot]:
-        return machine.snapshot_writer(Path())
+    def maker(self, machine: StateMachine, *, verify: bool = False) -> Callable[[], Snapshot]:
+        write = machine.snapshot_writer(Path())
+        if verify:
+            copy = write()
+            self._open_copy(copy.read(0, copy.size_bytes), copy.head).abandon()
+        return write
+
+    def stand_in(self) -> StateMachine:
+        return StateMachine(limits=self._limits)
+
+    def mark_outvoted(self) -> None:
+        self._is_outvoted = True
+
+    def check_not_outvoted(self) -> None:
+        if self._is_outvoted:
+            raise StoreDamaged("a majority contradicted the store")
+
+    def set_aside(self) -> None:
+        self._is_outvoted = False
 
     def resume(self) -> tuple[SnapshotHead, int] | None:
         return None if self._head is None else (self._head, len(self._data))

@@ -283,6 +283,7 @@ def _make_engine(
         joins=joins,
         group=_group_of(plan, transport),
         keyring=resources.keyring,
+        damage=resources.damage,
         backend=None if shared_log is None else shared_log_backend(shared_log),
     )
     return resources.engine

@@ -7,10 +7,12 @@ request.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from distinv._util.hosts import format_address, without_zone
 from distinv._util.throttle import Throttle
 from distinv.core.leader import Leader
+from distinv.errors import StoreDamaged
 from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
 from distinv.server.dissolving import Dissolving
@@ -206,6 +208,9 @@ class Announcer:
         If `digest` is given, the status reports the seq at which the digest was computed.
         """
         node, settings = self._node, self._settings
+        state_digest = ""
+        with suppress(StoreDamaged):
+            state_digest = machine.state_digest() if node.has_store else ""
         return messages.StatusReply(
             number,
             node.self_id,
@@ -219,7 +224,7 @@ class Announcer:
             node.commit,
             machine.position.index,
             machine.seq if digest is None else digest.seq,
-            machine.state_digest(),
+            state_digest,
             "" if digest is None else digest.value,
             settings.election_label,
             self.server_list.servers(),

@@ -17,15 +17,18 @@ from __future__ import annotations
 
 from distinv.core import events
 from distinv.core.follower import Follower
+from distinv.core.leader import Leader
 from distinv.entry import SnapshotHead
 from distinv.server.client_handler import ClientHandler
 from distinv.server.cluster_settings import follow_limits
+from distinv.server.comparison import Comparison
 from distinv.server.context import Context
 from distinv.server.control import Control
 from distinv.server.machine import Machine
 from distinv.server.maintenance import Maintenance
 from distinv.server.watchers import Watchers
 from distinv.storage.api import BaseRecord
+from distinv.wire.messages import SAMPLES_MAX
 
 _DEFERRED_BYTES = 12 << 10
 """Size of the waiting entries at which a follower stops deferring, about 150 orders.
@@ -50,7 +53,11 @@ class Applier:
         self._maintenance = maintenance
         self._watchers = watchers
         self.machine = machine
-        self.commit = machine.position.index
+        self.comparison = Comparison()
+        self.alone_with: int | None = None
+        """Number of other servers if none of them can apply the log, and otherwise None."""
+        self.is_paused = False
+        self.commit = context.node.applied
         """Index of the last entry that can be applied (committed and locally durable)."""
         self.waiting = False
         """Whether committed entries are waiting to be applied."""
@@ -64,7 +71,22 @@ class Applier:
 
     def on_committed(self, effect: events.Committed, now: int) -> None:
         self.commit = max(self.commit, effect.index)
-        self.waiting = self.machine.position.index < self.commit
+        self.waiting = self.machine.position.index < self.commit and not self.is_paused
+
+    def resume(self) -> None:
+        """Continue to apply entries, unless invariant 1 or 6 in `repair.py` forbids it."""
+        self.is_paused = not self._context.node.has_store or self._maintenance.is_purging()
+        self.waiting = self.machine.position.index < self.commit and not self.is_paused
+
+    def _is_only_copy(self) -> bool:
+        """Return whether the next entry is new, and no other server can apply it."""
+        node = self._context.node
+        is_sole_voter = node.serving and len(node.voters) == 1
+        return (
+            is_sole_voter
+            and isinstance(node.role, Leader)
+            and len(node.role.followers) == self.alone_with
+        )
 
     def defers(self, now: int) -> bool:
         """Return whether the driver should leave committed entries unapplied in this turn."""
@@ -96,9 +118,13 @@ class Applier:
             entry = context.read_log(index, index, 1)[0]
         pending = client_handler.pending > 0
         settings, chosen = machine.cluster_settings, machine.chosen_limits
-        applied = machine.apply(entry, build_results=pending)
+        earlier_us, rejections = machine.time_us, machine.damage_rejections
+        applied = machine.apply(entry, build_results=pending, reject_damaged=self._is_only_copy())
         if machine.cluster_settings is not settings or machine.chosen_limits is not chosen:
             follow_limits(context, machine)
+        if machine.damage_rejections != rejections:
+            self._maintenance.purge(index)
+            self.is_paused = True
         if machine.dropped_keys is not control.keys.dropped:
             control.keys.enforce(machine.dropped_keys)
         if machine.plugins is not control.plugins.chosen:
@@ -109,7 +135,7 @@ class Applier:
             client_handler.on_applied(applied)
         if control.admin.pending_revocations:
             control.admin.on_applied()
-        self.waiting = index < self.commit
+        self.waiting = index < self.commit and not self.is_paused
         self.defer_until = 0 if self.waiting else now + context.timing.heartbeat_us
         if not context.node.has_client_data and machine.has_client_data:
             context.node.mark_used()
@@ -122,18 +148,36 @@ class Applier:
             self._maintenance.has_work = True
         if client_handler.reads.linearizable or client_handler.reads.behind:
             client_handler.reads.serve()
+        interval_us = context.timing.compare_us
+        if (
+            entry.time_us // interval_us != earlier_us // interval_us
+            and context.node.log.last_time_us - entry.time_us < SAMPLES_MAX * interval_us
+        ):
+            self.comparison.sample(machine)
+
+    def use(self, machine: Machine) -> None:
+        """Switch to another machine, and forget everything that came from the old one."""
+        self.machine = machine
+        self.comparison.samples.clear()
+        self._maintenance.sender.forget()
+        self._client_handler.on_installed(machine)
+        self.resume()
 
     def on_installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
         """Switch to `machine`, which was opened on a received snapshot."""
-        self.machine, self.commit, self.waiting = machine, head.position.index, False
+        index = head.position.index
+        self.machine, self.commit = machine, max(self.commit, index)
         self._control.keys.enforce(machine.dropped_keys)
         follow_limits(self._context, machine)
         base = BaseRecord(
             head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
         )
-        self._context.step(events.Installed(base, machine.has_client_data), now)
+        if index > self._context.node.commit:
+            self._context.step(events.Installed(base, machine.has_client_data), now)
+        else:
+            self._context.step(events.EntryApplied(index), now)
         self._control.plugins.follow(machine.plugins, now)
-        self._client_handler.on_installed(machine)
+        self.use(machine)
         self._watchers.on_applied()
         self._maintenance.has_work = True
         self._maintenance.fetch.installed()

@@ -11,6 +11,8 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
+from distinv.errors import StoreDamaged
+
 ResultCallback: TypeAlias = Callable[[Any, int], None]
 """Callback that receives the result and the time in microseconds, between turns."""
 
@@ -27,6 +29,15 @@ class BackgroundJob:
     """Whether the server must stop if this job fails. Such a failure means that the store cannot be
     trusted.
     """
+
+
+def prepared(prepare: Callable[..., Callable[[], Any]], *arguments: Any) -> Callable[[], Any]:
+    """Return the work that `prepare` builds. Damage that it meets becomes the work's result."""
+    try:
+        return prepare(*arguments)
+    except StoreDamaged as error:
+        damage = error
+        return lambda: damage
 
 
 class BackgroundJobs:
@@ -49,7 +60,7 @@ class BackgroundJobs:
     def take(self, start: Callable[[bytes], Callable[[], Any]]) -> list[BackgroundJob]:
         """Return the jobs to start now. `start(kind)` builds the function that a job runs."""
         kinds = [kind for kind in self.waiting if kind not in self._running]
-        return [self._begin(kind, start(kind)) for kind in kinds]
+        return [self._begin(kind, prepared(start, kind)) for kind in kinds]
 
     def _begin(self, kind: bytes, work: Callable[[], Any]) -> BackgroundJob:
         self._running[kind] = self.waiting.pop(kind)

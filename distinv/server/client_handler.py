@@ -440,6 +440,13 @@ class ClientHandler:
                 reason = "session_expired" if each.kind == "expired" else "gap"
                 self._reject(waiter.client, key, waiter.copy, reason)
 
+    def withdraw(self, withdrawn: bool) -> None:
+        """Stop or resume serving. Waiting clients get their results when they retry."""
+        self._waiting.clear()
+        self._opening.clear()
+        self._forwarder.clear()
+        self.reads.withdraw(withdrawn)
+
     def on_installed(self, machine: Machine) -> None:
         """Switch to the state from a newly installed snapshot.
 

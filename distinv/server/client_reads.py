@@ -13,7 +13,7 @@ from attrs import define
 from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import NodeId
-from distinv.errors import InvalidRequest, lost_seq
+from distinv.errors import InvalidRequest, StorageError, StoreDamaged, lost_seq
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.context import LeadershipView
 from distinv.server.machine import Machine
@@ -65,6 +65,9 @@ class ClientReads:
         """Local reads that are waiting for their `min_seq`."""
         self.unsubmitted: list[int] = []
         """Ids of reads that have not been passed to the core yet."""
+        self.is_withdrawn = False
+        self.has_intact_peer = False
+        """Whether another server may be able to answer a query that needs damaged rows."""
 
     @property
     def waiting(self) -> int:
@@ -84,6 +87,13 @@ class ClientReads:
         self._machine = machine
         self.serve()
 
+    def withdraw(self, withdrawn: bool) -> None:
+        """Stop or resume answering. Waiting clients are sent to another server."""
+        self.is_withdrawn = withdrawn
+        for read in (*self.linearizable.values(), *self.behind):
+            self._fail(read.client, read.query, "no_leader")
+        self.linearizable, self.behind = {}, []
+
     def denies_query(self, client: NodeId, query: Query) -> bool:
         """Reject the query if the client lacks permission, and return True if so."""
         return self._denies(client, query, self._permissions.holders.get(client))
@@ -102,7 +112,7 @@ class ClientReads:
         if query.min_seq and self._machine.has_lost(query.min_seq):
             self._fail_lost(client, query)
             return
-        if not query.linearizable:
+        if not query.linearizable and not self.is_withdrawn:
             read = _Read(client, query, claims, 0)
             if query.min_seq > self._machine.seq:
                 if len(self.behind) < self._limits.pending_reads:
@@ -127,6 +137,9 @@ class ClientReads:
         )
 
     def _submit_read(self, read: _Read) -> None:
+        if self.is_withdrawn:
+            self._fail(read.client, read.query, "no_leader")
+            return
         if len(self.linearizable) >= self._limits.pending_reads:
             self._fail(read.client, read.query, "overloaded")
             return
@@ -136,14 +149,28 @@ class ClientReads:
 
     def answer_watchers(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
         """Answer waiting watchers. Most send the same query, so each query runs only once."""
-        answers: dict[bytes, bytes] = {}
+        answers: dict[bytes, bytes | StoreDamaged] = {}
         for client, query, claims in watchers:
             if self._denies(client, query, claims):
                 continue
             encoded = query.query
             if encoded not in answers:
-                answers[encoded] = self._machine.query(encoded)
-            self._send(client, Answer(query.number, answers[encoded]))
+                answers[encoded] = self._run(encoded)
+            self._reply(client, query, answers[encoded])
+
+    def _run(self, query: bytes) -> bytes | StoreDamaged:
+        try:
+            return self._machine.query(query)
+        except StoreDamaged as damage:
+            return damage
+
+    def _reply(self, client: NodeId, query: Query, result: bytes | StorageError) -> None:
+        if isinstance(result, StoreDamaged) and not self.has_intact_peer:
+            result = self._machine.failed_query(result)
+        if self.is_withdrawn or isinstance(result, StorageError):
+            self._fail(client, query, "no_leader")
+        else:
+            self._send(client, Answer(query.number, result))
 
     def on_ready(self, request_ids: Iterable[int], index: int) -> None:
         for request_id in request_ids:
@@ -199,15 +226,14 @@ class ClientReads:
         if self._machine.is_slow_query(read.query.query):
             self._answer_later(read)
             return
-        result = self._machine.query(read.query.query)
-        self._send(read.client, Answer(read.query.number, result))
+        self._reply(read.client, read.query, self._run(read.query.query))
 
     def _answer_later(self, read: _Read) -> None:
-        client, number = read.client, read.query.number
+        client = read.client
 
-        def answer(result: bytes, now: int) -> None:
+        def answer(result: bytes | StorageError, now: int) -> None:
             if not self._denies(client, read.query, read.claims):
-                self._send(client, Answer(number, result))
+                self._reply(client, read.query, result)
 
         if not self._jobs.request(read.query.query, answer):
             self._fail(client, read.query, "overloaded")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import msgspec
 
 from distinv.entry import NodeId
+from distinv.errors import StorageError
 from distinv.server.admin import AdminRequests
 from distinv.server.announcer import Announcer
 from distinv.server.client_handler import ClientHandler
@@ -14,6 +15,7 @@ from distinv.server.cluster_keys import ClusterKeys
 from distinv.server.commit_checks import CommitChecks
 from distinv.server.context import Context
 from distinv.server.machine import StoreDigest
+from distinv.server.maintenance import Maintenance
 from distinv.server.running_plugins import RunningPlugins
 from distinv.server.switch_requests import SwitchRequests
 from distinv.wire.batch import LogCommand
@@ -66,7 +68,7 @@ class Control:
         self.switches = SwitchRequests(context, client_handler, self.admin)
         self.disk: DiskSpace | None = None
         """Disk space of this server. The driver updates this value."""
-        self.snapshot_problem: Callable[[], str] = str
+        self.maintenance: Maintenance
 
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
         machine = self._permissions.machine  # A snapshot may have replaced the original machine.
@@ -76,7 +78,9 @@ class Control:
             status,
             disk=self.disk,
             limit_use=machine.limit_use(),
-            snapshot_problem=self.snapshot_problem(),
+            snapshot_problem=self.maintenance.snapshot_problem(),
+            store_problem=self.maintenance.problem,
+            repairs=self.maintenance.repairs,
             protocol=protocol,
             holdouts=tuple(self._describe_holdouts()) if protocol < self._node.protocol else (),
             election=plugins.election,
@@ -200,8 +204,10 @@ class Control:
                 claims.may("read") and not self._permissions.check_name(claims.name, claims)
             )
 
-        def answer(digest: StoreDigest | None, now: int) -> None:
-            status = self.status(message.number, digest if may_read() else None)
+        def answer(digest: StoreDigest | StorageError | None, now: int) -> None:
+            if isinstance(digest, StorageError) or self._node.withdrawn or not may_read():
+                digest = None
+            status = self.status(message.number, digest)
             if claims is not None:
                 # Omit the list of keys, because it would reveal the names of other clients.
                 status = msgspec.structs.replace(status, keys=())

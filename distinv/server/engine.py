@@ -28,7 +28,7 @@ from distinv.core.node import Node
 from distinv.core.sequencer import Startup
 from distinv.election.api import ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
-from distinv.errors import BadDatagram
+from distinv.errors import BadDatagram, StoreDamaged
 from distinv.multicast.api import MulticastContext, MulticastFactory
 from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
@@ -40,12 +40,12 @@ from distinv.server.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.effects import Effects
 from distinv.server.leaving import Leaving
 from distinv.server.machine import Machine, StoreDigest
-from distinv.server.maintenance import Maintenance
+from distinv.server.maintenance import Maintenance, Stores
 from distinv.server.multicaster import WRAPPING_BYTES, Multicaster
 from distinv.server.permissions import Permissions
+from distinv.server.repair import Repair
 from distinv.server.router import ROUTES, WITH_CREDENTIAL, Router
 from distinv.server.running_plugins import RunningPlugins
-from distinv.server.snapshot_fetch import SnapshotSink
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.server.ticks import Ticks
 from distinv.server.watchers import Watchers
@@ -89,12 +89,13 @@ class Engine:
         random: Random,
         now: int,
         make_snapshot: Callable[[Any], Callable[[], SnapshotSource]],
-        snapshot_sink: SnapshotSink,
+        snapshot_sink: Stores,
         remembered: Sequence[Dissolved] = (),
         joins: int = 0,
         group: Address | None = None,
         keyring: Keyring | None = None,
         backend: Backend | None = None,
+        damage: str = "",
     ) -> None:
         """Build the components of a server.
 
@@ -106,11 +107,11 @@ class Engine:
             group: Multicast address that reaches all servers, if the transport has one.
             keyring: The cluster keys. Without a keyring, keys cannot be changed on this server.
             backend: Defaults to the consensus backend, built from `election` and `joins`.
+            damage: The reason why the store could not be opened. `machine` is then a stand-in.
         """
         backend = backend or consensus_backend(settings, election, joins)
         timing, limits = config.timing, config.limits
         self.self_id = self_id
-        self.machine = machine
         self.endpoint = endpoint
         self.installing_snapshot = False
         """Whether the driver is installing a snapshot, during which no background job may start."""
@@ -130,12 +131,12 @@ class Engine:
             server_name=settings.server_name,
             cluster_name=settings.cluster_name,
             recovered=recovered,
-            applied=machine.position.index,
+            applied=(recovered.base if damage and recovered.base else machine).position.index,
             timing=timing,
             limits=limits,
             random=random,
             now=now,
-            has_client_data=machine.has_client_data,
+            has_client_data=machine.has_client_data or bool(damage),
             speaks=endpoint.speaks,
             boot=endpoint.boot,
         )
@@ -176,9 +177,12 @@ class Engine:
             context, client_handler, self._announcer, keyring, self.plugins
         )
         self._admin = control.admin
-        control.snapshot_problem = self._maintenance.snapshot_problem
-        self._connect_components()
+        control.maintenance = self._maintenance
+        self._connect_components(machine)
         self.plugins.follow(machine.plugins, now)
+        if damage:
+            node.has_store, self.repair.damage = False, damage
+            self.repair.review(now)
 
     def _make_multicaster(
         self,
@@ -205,11 +209,14 @@ class Engine:
             log=self._lines.append,
         )
 
-    def _connect_components(self) -> None:
+    def _connect_components(self, machine: Machine) -> None:
         """Build the dispatchers, which pass entries, messages and effects to the components."""
         context, client_handler, control = self._context, self.client_handler, self.control
         self.applier = Applier(
-            context, client_handler, control, self._maintenance, self._watchers, self.machine
+            context, client_handler, control, self._maintenance, self._watchers, machine
+        )
+        self.repair = Repair(
+            context, client_handler, self.applier, self._maintenance, self._announcer.server_list
         )
         self._router = Router(
             context,
@@ -221,6 +228,7 @@ class Engine:
             self._watchers,
             self.leaving,
             self.applier,
+            self.repair,
         )
         self._effects = Effects(
             context,
@@ -255,7 +263,10 @@ class Engine:
                 continue
             if incoming.claims is None or type(message) in WITH_CREDENTIAL:
                 route = ROUTES.get(type(message), Router.on_core_message)
-                route(self._router, incoming, message, now)
+                try:
+                    route(self._router, incoming, message, now)
+                except StoreDamaged as damage:
+                    self.repair.on_damage(damage)  # The sender will retry.
             else:
                 self._on_forbidden(incoming, incoming.claims.name, now)
 
@@ -306,7 +317,7 @@ class Engine:
 
     def deadline(self) -> int:
         """Return the time at which `on_deadline` is next due. There is always a deadline."""
-        first = self._announcer.announce_at
+        first = min(self._announcer.announce_at, max(self.repair.due_at, self.node.now))
         if (due := self.node.deadline()) is not None and due < first:
             first = due
         if (due := self.endpoint.deadline()) is not None and due < first:
@@ -365,6 +376,9 @@ class Engine:
     def end_turn(self, now: int) -> Turn:
         """Batch the submitted commands, and return the turn's write, datagrams and other output."""
         client_handler, endpoint, send = self.client_handler, self.endpoint, self._context.send
+        repair, maintenance = self.repair, self._maintenance
+        if repair.is_due(now):
+            repair.review(now)
         if client_handler.submitted or client_handler.wants_settings:
             needed = client_handler.wants_settings
             commands = client_handler.take_submissions()
@@ -384,7 +398,7 @@ class Engine:
                 self._handlers[type(effect)](effect, now)
         if self._announcer.server_list.is_changed:
             self._announcer.server_list.push(now)
-        if client_handler.outbox:
+        if client_handler.outbox and not maintenance.purge_index:
             self._respond(self._announcer.histories.marked(client_handler.take_messages()), now)
         if self._admin.outbox:
             for client, message in self._admin.take_messages():
@@ -394,10 +408,10 @@ class Engine:
         jobs: list[BackgroundJob] = []
         if not self.installing_snapshot:
             if self._jobs.waiting:
-                jobs += self._jobs.take(self._start_job)
-            if self._maintenance.has_work or now >= self._maintenance.next_check_at:
-                jobs += self._maintenance.take_jobs(self.machine, now)
-        received = self._maintenance.fetch.complete
+                jobs += map(repair.watched, self._jobs.take(self._start_job))
+            if maintenance.has_work or now >= maintenance.next_check_at:
+                jobs += map(repair.watched, maintenance.take_jobs(self.machine, now))
+        received = maintenance.fetch.complete and maintenance.received()
         self._had_effects = False
         probes, lines = self._effects.probes, self._lines
         turn = Turn(write, endpoint.flush(now), probes[:], lines[:], jobs, received)
@@ -440,28 +454,44 @@ class Engine:
     # --- the store ----------------------------------------------------------------------------
 
     @property
+    def machine(self) -> Machine:
+        return self.applier.machine
+
+    @property
     def apply_waiting(self) -> bool:
         return self.applier.waiting
 
     def apply_more(self, now: int) -> None:
-        self.applier.apply_next(now)
+        try:
+            self.applier.apply_next(now)
+        except StoreDamaged as damage:
+            self.repair.on_damage(damage)
+            self.repair.review(now)
+
+    def flush(self) -> None:
+        try:
+            self.machine.flush()
+        except StoreDamaged as damage:
+            self.repair.on_damage(damage)
 
     def wants(self, head: SnapshotHead) -> bool:
         """Return whether a received snapshot is still needed."""
-        return head.position.index > self.node.commit
+        node, position = self.node, head.position
+        continues = position.index <= self.applier.commit and node.log.holds(position)
+        return position.index > node.commit or (continues and bool(self.repair.damage))
 
     def installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
         """Report that the snapshot has replaced the store, and that `machine` is open on it."""
-        self.machine = machine
+        self.repair.on_installing(now)
         self.applier.on_installed(machine, head, now)
 
     def not_installed(self) -> None:
         """Report that the received snapshot was discarded because it arrived too late."""
         self._maintenance.fetch.stop()
 
-    def snapshot_rejected(self, now: int) -> int:
+    def snapshot_rejected(self, error: Exception, now: int) -> int:
         """Report that the received snapshot is invalid, and return the retry delay."""
-        return self._maintenance.fetch.reject(now)
+        return self._maintenance.reject(now, is_damaged=isinstance(error, StoreDamaged))
 
     # --- state --------------------------------------------------------------------------------
 
@@ -486,7 +516,7 @@ class Engine:
             return Outdated(self.self_id, self.cluster_id)
         if node.log.dissolved is None and self.peers.dissolving.reported is None:
             return None
-        return self.peers.dissolving.verdict(self.machine, now)
+        return self.peers.dissolving.verdict(self.machine, now) if node.has_store else None
 
     @property
     def remembered(self) -> tuple[Dissolved, ...]:
@@ -532,7 +562,7 @@ class Engine:
             return
         self._view_is_current = True
         node = self.node
-        leader = node.leader if node.bootstrap is None else None
+        leader = node.leader if node.bootstrap is None and not node.withdrawn else None
         address = None
         if leader is not None and leader != self.self_id:
             address = without_zone(self.endpoint.address_of(leader))
@@ -542,7 +572,7 @@ class Engine:
         self.client_handler.view = LeadershipView(
             node.serving,
             getattr(node.role, "transferring", False),
-            leader is not None or node.hears_quorum(),
+            leader is not None or node.withdrawn or node.hears_quorum(),
             leader,
             address,
             node.log.dissolved is not None,

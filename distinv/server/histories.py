@@ -9,6 +9,7 @@ that the database or stream behind the log has been copied.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from msgspec.structs import replace
 from distinv._util.hosts import format_address, without_zone
 from distinv._util.throttle import Throttle
 from distinv.entry import NodeId
+from distinv.errors import StoreDamaged
 from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
 from distinv.server.machine import Machine
@@ -66,9 +68,10 @@ class Histories:
         """
         machine = self._machine
         index, _, entry_hash = machine.position
-        if index != self._mark[0]:
-            mark = Mark(index, entry_hash[:HASH_PREFIX_BYTES], *machine.ledger_end())
-            self._mark = index, mark.encode()
+        if index > self._mark[0]:
+            with suppress(StoreDamaged):  # The previous mark is still part of the history.
+                mark = Mark(index, entry_hash[:HASH_PREFIX_BYTES], *machine.ledger_end())
+                self._mark = index, mark.encode()
         return self._mark[1]
 
     def marked(self, messages: list[tuple[NodeId, Any]]) -> list[tuple[NodeId, Any]]:
@@ -90,7 +93,10 @@ class Histories:
         """
         node = self._node
         if mark.log_index < node.log.base.index:
-            return self._machine.has_history(mark.seq, mark.number, mark.checksum)
+            try:
+                return self._machine.has_history(mark.seq, mark.number, mark.checksum)
+            except StoreDamaged:  # Like an archived row, a damaged row cannot be compared.
+                return not self._machine.has_lost(mark.seq)
         own = node.log.position(mark.log_index)
         if own is not None and own.hash.startswith(mark.hash_prefix):
             return True
@@ -122,7 +128,7 @@ class Histories:
         If the result is None, first catch up with the log and call `holds()` again. If catching up
         fails, notify `client`.
         """
-        held = holds()
+        held = None if self._node.withdrawn else holds()
         if held is None:
             self._client_handler.reads.after_barrier(client, 0, lambda: callback(bool(holds())))
         else:

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import Entry, Position
+from distinv.errors import StoreDamaged
 from distinv.wire.batch import ChosenPlugins, ClusterSettings, Revoked
 from distinv.wire.shared_limits import Limit, LimitUse
 
@@ -50,6 +51,8 @@ class Machine(Protocol):
     @property
     def position(self) -> Position: ...
     @property
+    def time_us(self) -> int: ...
+    @property
     def seq(self) -> int: ...
     @property
     def session_count(self) -> int: ...
@@ -65,8 +68,25 @@ class Machine(Protocol):
         """
         ...
 
-    def apply(self, entry: Entry, *, build_results: bool = True) -> Sequence[CommandResult]:
-        """Apply an entry. If `build_results` is false, each `result` may be empty."""
+    def apply(
+        self, entry: Entry, *, build_results: bool = True, reject_damaged: bool = False
+    ) -> Sequence[CommandResult]:
+        """Apply an entry. If `build_results` is false, each `result` may be empty.
+
+        With `reject_damaged`, a command that needs damaged rows is rejected, and counted in
+        `damage_rejections`. Otherwise it raises StoreDamaged and makes the machine unusable.
+        """
+        ...
+
+    @property
+    def damage(self) -> str: ...
+    @property
+    def is_usable(self) -> bool: ...
+    @property
+    def damage_rejections(self) -> int: ...
+    def failed_query(self, error: StoreDamaged) -> bytes: ...
+    def scrub(self) -> bool:
+        """Check the next few rows, and return whether that completes a pass over the store."""
         ...
 
     @property

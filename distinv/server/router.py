@@ -19,6 +19,7 @@ from distinv.server.leaving import Leaving
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import Multicaster
 from distinv.server.peers import PEER_MESSAGES, Peers
+from distinv.server.repair import Repair
 from distinv.server.watchers import Watchers
 from distinv.wire import messages
 from distinv.wire.endpoint import Incoming, LinkReset
@@ -37,6 +38,7 @@ class Router:
     watchers: Watchers
     leaving: Leaving
     applier: Applier
+    repair: Repair
 
     # --- from clients -------------------------------------------------------------------------
 
@@ -74,7 +76,9 @@ class Router:
         )
         if claims is not None and reads.denies_query(client, query):
             return
-        if not (query.patience_us and self.watchers.add(client, query, now, claims)):
+        if reads.is_withdrawn or not (
+            query.patience_us and self.watchers.add(client, query, now, claims)
+        ):
             self.context.update_leadership_view()
             reads.on_query(client, query)
 
@@ -124,6 +128,10 @@ class Router:
         match message:
             case messages.SnapshotPart():
                 self.maintenance.on_part(peer, message, now)
+            case messages.StoreReport():
+                self.repair.on_report(peer, message, now)
+            case messages.Join() if self.maintenance.purge_index:
+                pass  # See invariant 6 in `repair.py`. The server will ask again.
             case messages.Servers():
                 self.peers.announcer.server_list.on_servers(peer, message)
             case messages.RequestNotAppended():
@@ -207,6 +215,8 @@ ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
     messages.MulticastBody: Router.on_multicast,
     messages.SnapshotPull: Router.on_snapshot_pull,
     messages.SnapshotPart: Router.on_server_message,
+    messages.StoreReport: Router.on_server_message,
+    messages.Join: Router.on_server_message,
     messages.Servers: Router.on_server_message,
     messages.RequestNotAppended: Router.on_server_message,
     messages.Reply: Router.on_server_message,

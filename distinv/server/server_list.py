@@ -144,7 +144,7 @@ class ServerList:
         # Clients are not directed to a leader until it is serving.
         role = node.role
         leads = isinstance(role, Leader)
-        leader = 0 if leads and not node.serving else node.leader or 0
+        leader = 0 if node.withdrawn or (leads and not node.serving) else node.leader or 0
         servers = Servers(leader, node.leader_ballot, infos)
         if self._sent_to_clients is None or _stable_fields(servers) != _stable_fields(
             self._sent_to_clients
@@ -182,7 +182,8 @@ class ServerList:
         announced = node.announced(self._address_of)
         found |= {info.node: info for info in announced if info.node not in self.forked}
         found[self._node.self_id] = self._own()
-        return tuple([found[server] for server in sorted(found)])
+        suspects = [*node.damaged, node.self_id] if node.is_suspect else [*node.damaged]
+        return tuple([replace(found[each], suspect=each in suspects) for each in sorted(found)])
 
     def _address_of(self, peer: NodeId) -> Address | None:
         return without_zone(self._endpoint.address_of(peer))

@@ -112,6 +112,10 @@ class SnapshotFetch:
         self.source = self._head = self.complete = None
         self._offset = 0
 
+    @property
+    def has_begun(self) -> bool:
+        return self._head is not None
+
     def _rewind(self) -> None:
         self._requests.clear()
         self._window = SnapshotWindow(self._limits.snapshot_chunk_bytes)

@@ -57,6 +57,8 @@ class SnapshotSender:
         """Time until which a server may resume the current snapshot, or need the later entries."""
         self._busy_until: dict[NodeId, int] = {}
         """Recently served receivers, each with the time at which its rate limit is fully reset."""
+        self.last_digest = b""
+        """Digest of the latest snapshot of the current store."""
         self.problem = ""
         """The reason why the last snapshot could not be created, for as long as one is wanted."""
 
@@ -131,6 +133,11 @@ class SnapshotSender:
             self._snapshot.close()
         self._snapshot = None
 
+    def forget(self) -> None:
+        """Discard the snapshot, because the store has been replaced."""
+        self._drop()
+        self.wanted, self.last_digest = False, b""
+
     def floor(self) -> int | None:
         """Return the highest index that may be compacted, or None if there is no limit."""
         if self._making:
@@ -153,7 +160,7 @@ class SnapshotSender:
 
     def made(self, snapshot: SnapshotSource, now: int) -> None:
         self._making, self.wanted, self.problem = False, False, ""
-        self._snapshot = snapshot
+        self._snapshot, self.last_digest = snapshot, snapshot.head.digest
         self._requested_at = now
         self._in_use_until, self._server_needs_until = now + self._timing.client_read_us, 0
 

@@ -113,7 +113,6 @@ class Relay(Sequencer):
         """Warnings about the service's settings."""
         self.problem = ""
         """Reason why the log is currently unusable, or empty."""
-        self.needs_snapshot = False
         self.signed_off = False
         current = self.membership.current()
         self.cluster_id = 0 if current is None else current.cluster_id
@@ -268,7 +267,7 @@ class Relay(Sequencer):
 
     @property
     def has_backlog(self) -> bool:
-        return self.commit - self.applied >= _BACKLOG_ENTRIES
+        return self.has_store and self.commit - self.applied >= _BACKLOG_ENTRIES
 
     @property
     def term(self) -> int:
@@ -280,7 +279,8 @@ class Relay(Sequencer):
     def _maybe_serve(self) -> None:
         if self.serving or self._working_since is None or self._stopping or self.stalled:
             return
-        if self.applied >= self._serve_from and not (self._pending and self._pending.batch):
+        is_appending = self._pending and self._pending.batch
+        if self.applied >= self._serve_from and not is_appending and not self.withdrawn:
             self.serving, self.leader = True, self.self_id
             self.log_message(
                 f"ready to serve requests from {self.settings.label}; last applied entry is "
@@ -300,6 +300,10 @@ class Relay(Sequencer):
         self.emit(events.ReadFailed(tuple(self._reads), reason))
         self._queue.clear()
         self._reads.clear()
+
+    def _on_withdraw(self, event: events.Withdraw) -> None:
+        self.withdrawn = event.withdrawn
+        self._stop_serving()
 
     def _on_problem(self, problem: str) -> None:
         if self._lost:
@@ -700,7 +704,7 @@ class Relay(Sequencer):
         The running server with the lowest id normally saves snapshots. The server with the next id
         waits twice as long, and so on.
         """
-        if self._saving or not self.serving:
+        if self._saving or not self.serving or self.is_suspect:
             return False
         rank = 1 + sum(each.node < self.self_id for each in self.members.alive(self.time_us))
         limits, last = self.limits, self._snapshot
@@ -743,6 +747,7 @@ _EVENTS: dict[type, Callable[[Relay, Any], None]] = {
     events.Persisted: Relay._on_persisted,
     events.EntryApplied: Relay._on_applied,
     events.StoreDurable: Relay._on_store_durable,
+    events.Withdraw: Relay._on_withdraw,
     events.Installed: Relay._on_installed,
     events.VoteChange: Relay._on_request,
     events.TransferLeadership: Relay._on_request,

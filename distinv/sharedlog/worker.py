@@ -40,7 +40,7 @@ class WorkerHost(Protocol):
     async def sleep(self, duration_us: int) -> None: ...
 
     async def copy_store(self) -> SnapshotSource:
-        """Take a snapshot of the store. Raises StorageError."""
+        """Take a snapshot of the store, and verify it. Raises StorageError."""
         ...
 
     async def install(self, head: SnapshotHead) -> None:
@@ -169,7 +169,7 @@ class LogWorker:
             return "the snapshot in the log is older than the latest revocation or settings change"
         if head.size_bytes > self._limits.snapshot_bytes_max:
             return "the snapshot in the log is larger than Limits.snapshot_bytes_max"
-        while not self._relay.may_fetch_snapshot:
+        while self._relay.is_repairing or not self._relay.may_fetch_snapshot:
             await self._host.sleep(self._timing.tick_us)
         begun, offset = self._sink.resume() or (None, 0)
         if begun != head or not await self._log.get(snapshots.chunk_name(head, offset)):
@@ -182,7 +182,7 @@ class LogWorker:
             self._sink.write(offset, chunk)
             offset += len(chunk)
         # The snapshot will be compared with the store.
-        while self._relay.applied < self._relay.commit:
+        while self._relay.has_store and self._relay.applied < self._relay.commit:
             await self._host.sleep(self._timing.tick_us)
         await self._host.install(head)
         return "the log's snapshot cannot be used" if self._relay.needs_snapshot else ""

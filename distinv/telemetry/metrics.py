@@ -167,6 +167,8 @@ class ServerMetrics(Collector):
             return problem
         if tick is None:
             return "the server is starting"
+        if tick.withdrawn:
+            return "the server is repairing its store"
         if not tick.has_leader:
             return (
                 "the server is waiting for its shared log"
@@ -242,6 +244,8 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
             "Number of unsafe settings in the log service.",
             len(log.warnings) if log else 0,
         ),
+        ("store_damaged", "1 if the store is damaged or disputed.", bool(tick.store_problem)),
+        ("store_repairs", "Damaged stores replaced since the server started.", tick.repairs),
         ("clients", "Connected clients.", tick.clients),
     ):
         yield GaugeMetricFamily(f"distinv_{name}", description, value)

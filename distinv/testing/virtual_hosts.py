@@ -22,7 +22,7 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.fanout import fanout
 from distinv.multicast.group import group
-from distinv.runtime.reconcile import reconcile
+from distinv.runtime.reconcile import open_store
 from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Settings
@@ -88,9 +88,11 @@ class Server(Host):
         self.starts += 1
         self._durable_at = 0
         random = Random(f"{self.id} {self.starts}")
-        machine = options.pop("machine", None) or self._open_store()
-        recovered, _ = reconcile(machine, self.storage.recover(), None, "memory")
         self.snapshots = MemorySnapshots(limits)
+        given = options.pop("machine", None)
+        machine, recovered, _, damage = open_store(
+            lambda: given or self._open_store(), self.storage.recover(), self.snapshots, "memory"
+        )
         defaults: dict[str, Any] = {
             "endpoint": network.endpoint(self.id, random=random, limits=limits),
             "election": ELECTIONS[self.settings.election_label],
@@ -110,6 +112,7 @@ class Server(Host):
             now=network.now,
             make_snapshot=self.snapshots.maker,
             snapshot_sink=self.snapshots,
+            damage=damage,
             **defaults | options,
         )
         network.hosts[self.address] = self
@@ -215,9 +218,9 @@ class Server(Host):
         engine, snapshots = self.engine, self.snapshots
         try:
             snapshots.verify(head)
-        except StorageError:
+        except StorageError as error:
             snapshots.discard()
-            engine.snapshot_rejected(self.network.now)
+            engine.snapshot_rejected(error, self.network.now)
         else:
             replace_store(engine, snapshots, head, self.network.now)
 

@@ -393,6 +393,23 @@ class SnapshotPart(_Message, frozen=True, tag=35):
     """If `head` is None, the reason why the sender cannot provide a snapshot, if there is one."""
 
 
+SAMPLES_MAX = 8
+
+
+class StoreReport(_Message, frozen=True, tag=84):
+    """The condition of the sender's store, sent to all servers. Unordered; since protocol 4."""
+
+    applied: Number
+    samples: Annotated[tuple[tuple[Number, Number], ...], Meta(max_length=SAMPLES_MAX)]
+    """Pairs of an entry's hash and the state digest after it, both shortened. Oldest first."""
+    suspect: bool
+    """Whether the store is damaged, outvoted or disputed."""
+    withdrawn: bool
+    """Whether the sender serves no clients."""
+    rejected: Annotated[bytes, Meta(max_length=HASH_BYTES)]
+    """Digest of the last snapshot in which the sender found damage, or empty."""
+
+
 # --- follower reads (unordered) ---------------------------------------------------------------
 
 
@@ -580,6 +597,8 @@ class ServerInfo(msgspec.Struct, frozen=True, array_like=True):
     """
     no_quorum_us: Number | None = None
     """Time for which the server has had no leader: 0 if it has one, None if unknown."""
+    suspect: bool = False
+    """Whether the server's store is damaged, outvoted or disputed. Since protocol 4."""
 
 
 class Servers(_Message, frozen=True, tag=58):
@@ -720,6 +739,10 @@ class StatusReply(_Message, frozen=True, tag=62):
     chosen_multicast: Text = ""
     plugin_problems: Annotated[tuple[Text, ...], _MANY] = ()
     """For each chosen plugin that the server could not create, the reason."""
+    store_problem: Text = ""
+    """The reason why the store is damaged or disputed, if it is. Since protocol 4."""
+    repairs: Number = 0
+    """Number of times that this process has replaced a damaged store."""
 
 
 class EndSession(_Message, frozen=True, tag=63):
@@ -874,6 +897,7 @@ Message: TypeAlias = (
     | SnapshotNeeded
     | SnapshotPull
     | SnapshotPart
+    | StoreReport
     | ReadIndex
     | ReadIndexReply
     | OpenSession

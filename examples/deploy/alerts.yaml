@@ -26,6 +26,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has a leader, but commits have stalled. Run distinv doctor."
+      - alert: DistinvStoreDamaged
+        expr: distinv_store_damaged == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store of {{ $labels.instance }} is damaged or differs from another server's. Run distinv doctor."
+      - alert: DistinvStoreRepaired
+        expr: distinv_store_repairs > 0 unless distinv_store_repairs == distinv_store_repairs offset 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has replaced a damaged store. Check its disk and memory."
       - alert: DistinvNotReady
         expr: distinv_ready == 0
         for: 10m

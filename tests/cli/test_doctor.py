@@ -102,6 +102,18 @@ def test_doctor_reports_a_nearly_full_disk(free_mb: int, total_mb: int, shown: s
     assert [text.partition(" are free")[0] for text in found] == expected
 
 
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ({"store_problem": "has a damaged store"}, "east has a damaged store"),
+        ({"state_digest": "bb"}, "and east have different states"),
+    ],
+)
+def test_doctor_reports_a_damaged_or_different_store(change, expected) -> None:
+    *others, east = [replace(each, state_digest="aa") for each in THREE]
+    assert expected in texts(diagnose("shop", [*others, replace(east, **change)]), good=False)[0]
+
+
 def test_doctor_reports_why_a_server_cannot_make_a_snapshot() -> None:
     failing = replace(THREE[2], snapshot_problem="cannot make a snapshot: no room")
     found = texts(diagnose("shop", [*THREE[:2], failing]), good=False)

@@ -113,6 +113,13 @@ def test_status_check_succeeds_only_if_the_cluster_is_serving(shop, distinv, one
     assert distinv("status", "--check", *nobody).status == 3
 
 
+def test_status_check_fails_if_a_store_is_damaged(shop, monkeypatch) -> None:
+    monkeypatch.setattr("distinv.client.status.store_problems", lambda _: ("north is damaged",))
+    ran = shop("status", "--check")
+    assert (ran.status, "north is damaged" in ran.err) == (3, True)
+    assert "north is damaged" in shop("status").out
+
+
 def test_key_status_can_be_printed_as_json(capsys) -> None:
     print_json({"keys": [KeyStatus("ab", ("north",), (), (), frozenset({2, 1}))]})
     assert '"having": [1, 2]' in capsys.readouterr().out

@@ -274,7 +274,7 @@ class Server:
             elif isinstance(effect, events.Bootstrapped):
                 self.cluster_id = effect.cluster_id
                 self.cluster.checker.on_bootstrapped(self)
-            elif isinstance(effect, events.MembersChanged):
+            elif isinstance(effect, events.MembersChanged | events.DropSubmissions):
                 pass
             elif isinstance(effect, events.FetchSnapshot):
                 self.fetches.append(effect.source)

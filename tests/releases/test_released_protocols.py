@@ -23,6 +23,10 @@ HERE = Path(__file__).parent
 LAST = max(RELEASES)
 
 UNRELEASED = {
+    "messages.StoreReport",
+    "messages.ServerInfo.suspect",
+    "messages.StatusReply.store_problem",
+    "messages.StatusReply.repairs",
     "messages.Beacon.pending_limits",
 }
 """The messages, queries, results and trailing fields that were added since the last release."""

@@ -47,6 +47,7 @@ class StubNode:
     leader: int | None = None
     leader_ballot: tuple[int, int] = (0, 0)
     serving: bool = False
+    withdrawn: bool = False
     outdated: bool = False
     role: Role = field(factory=Role)
     commit: int = 0
@@ -83,6 +84,7 @@ class StubEngine:
         self.has_output = True
         self.to_apply = 0
         self.is_idle_follower = False
+        self.repair = SimpleNamespace(damage="")
         self.next_turn: dict[str, Any] = {}
         self._out: list[tuple[Address, bytes]] = []
 
@@ -127,7 +129,10 @@ class StubEngine:
     def defers(self, now: int) -> bool:
         return self.is_idle_follower
 
-    def apply_next(self, now: int) -> None:
+    def flush(self) -> None:
+        self.machine.flush()
+
+    def apply_more(self, now: int) -> None:
         self.to_apply -= 1
         self.notes.append(("applied",))
 

@@ -79,7 +79,8 @@ def test_client_has_the_same_server_list_as_the_servers() -> None:
     seen = {each.name: (each.role, each.votes) for each in cluster.till.session.servers}
     assert seen == shown(leader)
     cluster.servers[3].crash()
-    cluster.until(lambda: shown(leader)["s4"] == ("unreachable", False))
+    cluster.until(lambda: leader.engine.node.role._missing)
+    assert shown(leader)["s4"] == ("unreachable", False)
     cluster.run(SOON_US)
     assert {each.name: each.role for each in cluster.till.session.servers}["s4"] == "unreachable"
 

@@ -138,6 +138,15 @@ async def test_monitored_server_tests_commits_while_idle(monkeypatch):
         assert recorder.of(server, Progress)[-1].seq == 0
 
 
+def test_metrics_report_a_damaged_store_and_its_repairs():
+    metrics = ServerMetrics()
+    tick = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, {})
+    metrics.on_events([evolve(tick, store_problem="has a damaged store", repairs=2)])
+    with metrics.serving("127.0.0.1", 0) as (host, port):
+        lines = get(f"http://{host}:{port}/metrics")[1].splitlines()
+    assert {"distinv_store_damaged 1.0", "distinv_store_repairs 2.0"} <= set(lines)
+
+
 def test_healthz_and_readyz_report_the_server_state(monkeypatch):
     metrics = ServerMetrics()
     well = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, {})
@@ -147,6 +156,7 @@ def test_healthz_and_readyz_report_the_server_state(monkeypatch):
             (evolve(well, has_leader=False), (503, "the server has no leader\n")),
             (evolve(well, lag=5_000), (503, "the server is 5000 log entries behind\n")),
             (evolve(well, stalled_us=7_000_000), (503, "the server has waited 7 s for a commit\n")),
+            (evolve(well, withdrawn=True), (503, "the server is repairing its store\n")),
             (well, (200, "ok\n")),
         ):
             metrics.on_events([tick])

@@ -104,6 +104,14 @@ async def test_location_filter_follows_the_stock(shop):
     assert keys(await shop.text("/?location=nowhere")) == []
 
 
+async def test_server_with_a_damaged_store_is_shown(shop):
+    repair = (await shop.cluster.followers())[0]._engine.repair
+    repair._fetch_at = 1 << 62
+    repair.on_damage("a bad disk")
+    await anyio.sleep(3)
+    assert (await shop.text("/")).count("Data needs repair") == 1
+
+
 async def test_servers_take_one_line_until_one_fails(shop):
     html = await shop.text("/")
     assert "3 of 3 running" in html

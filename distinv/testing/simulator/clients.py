@@ -426,7 +426,7 @@ class SimClient(Process):
             self.answered = max(self.answered, call.issue)
             label = f"{completion.session:x}:{completion.number}"
             self.world.note(self.who, f"gets the response to {label}", text=False)
-        else:
+        elif not self._met_damage(completion.value):
             self._on_answer(call, completion.value)
 
     def _on_switched(self, call: SwitchCall, completion: Completion) -> None:
@@ -477,7 +477,8 @@ class SimClient(Process):
 
     def _on_watch_response(self, watch: SimWatch, completion: Completion) -> None:
         if isinstance(completion.value, bytes):
-            watch.on_answer(completion.value)
+            if not self._met_damage(completion.value):
+                watch.on_answer(completion.value)
         elif isinstance(completion.error, PermissionDenied) and self.denied:
             self._restart_with_new_credential()
             return
@@ -485,6 +486,11 @@ class SimClient(Process):
             raise SafetyViolation(f"the watch of {self.who} failed: {completion.error!r}")
         self._poll_watch(watch)
         self.wake(self.world.now + 5)
+
+    def _met_damage(self, value: bytes) -> bool:
+        """Return whether a query failed on a damaged server that hears from no intact one."""
+        answer = queries.decode_query_result(value) if self.world.plan.has_damage else None
+        return isinstance(answer, queries.Failure) and answer.code == "store_damaged"
 
     def _on_answer(self, query: _QueryCall, value: bytes) -> None:
         floor = query.floor if query.linearizable else (0, 0)

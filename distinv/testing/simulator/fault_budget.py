@@ -41,6 +41,7 @@ class FaultBudget:
         """Servers that the cluster was asked to remove from the voters. The removals may still be
         pending.
         """
+        self.damaged: SimServer | None = None
 
     # --- fault phase --------------------------------------------------------------------------
 
@@ -68,6 +69,16 @@ class FaultBudget:
         return all(
             _count_in(voters, lost) <= len(voters) - majority(len(voters)) for voters in sets
         )
+
+    def may_damage(self, server: SimServer) -> bool:
+        """Allow damage to one store, once there are enough servers to outvote and repair it."""
+        known = () if server.engine is None else server.engine.servers()
+        if sum(each.votes or self._plan.shared_log for each in known) < 3:
+            return False
+        if any(len(voters) == 1 for voters in self.sets()):
+            return False
+        self.damaged = self.damaged or server
+        return server is self.damaged
 
     def may_remove(self, server: SimServer) -> bool:
         """Return whether it is safe to remove this server from the voters.

@@ -592,6 +592,29 @@ class Rot(Fault):
 
 
 @frozen
+class Damage(Fault):
+    """A server's store goes bad. `how` is a key of `DAMAGES`, or "diverge"."""
+
+    target: str
+    how: str
+
+    def __str__(self) -> str:
+        return f"the store of {self.target} is damaged ({self.how})"
+
+    def inject(self, run: Simulation) -> bool:
+        servers = run.servers_at(self.target)
+        return any(run.budget.may_damage(each) and each.damage(self.how) for each in servers)
+
+
+DAMAGES = {
+    "level": "UPDATE levels SET on_hand = on_hand + 64",
+    "missing-level": "DELETE FROM levels WHERE sku = (SELECT min(sku) FROM levels)",
+    "history": "UPDATE ledger SET time_us = time_us + 1 WHERE seq = (SELECT min(seq) FROM ledger)",
+    "block": "UPDATE ledger_blocks SET body = zeroblob(length(body))",
+}
+
+
+@frozen
 class Jump(Fault):
     """A server's wall clock jumps forwards or backwards."""
 
@@ -651,6 +674,7 @@ KINDS = tuple(
         Stall,
         Fill,
         Rot,
+        Damage,
         Jump,
         Ahead,
         Arrive,

@@ -20,7 +20,7 @@ from distinv.testing.simulator.fault_generator import (
     draw_pace,
     draw_switches,
 )
-from distinv.testing.simulator.faults import Fault
+from distinv.testing.simulator.faults import DAMAGES, LEADER, Blank, ChangeVote, Damage, Fault, Rot
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.wire.endpoint import PAYLOAD_BYTES_MIN
 from distinv.wire.frame import DATAGRAM_BYTES_MAX
@@ -154,6 +154,10 @@ class Plan:
         Up to two servers may each need eight more syncs and another election to rejoin.
         """
         return 5 if self.sync_us >= SLOW_SYNC_US else 1
+
+    @property
+    def has_damage(self) -> bool:
+        return any(isinstance(fault, Damage) for fault in self.faults)
 
     def with_slow_disks(self, sync_us: int) -> Plan:
         """Return this plan with slow disks on all servers.
@@ -354,9 +358,23 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
     if not born and 2 * len(late) < servers and Random(f"surplus {seed}").random() < 0.7:
         # This is the lowest value with which no fault may lead to a second cluster.
         plan = evolve(plan, expected=servers // 2 + 1)
+    plan = _with_damage(Random(f"damage {seed}"), plan)
     if random.random() < 0.03:  # These runs are rare because each costs as much as five others.
         plan = plan.with_slow_disks(random.choice((SLOW_SYNC_US, 400 * MS, 1_000 * MS)))
     return plan
+
+
+def _with_damage(random: Random, plan: Plan) -> Plan:
+    """In some plans, damage a store. The other servers then keep their disks and their votes."""
+    if plan.servers < 3 or random.random() >= 0.25:
+        return plan
+    target = random.choice((LEADER, f"server-{random.randrange(plan.servers)}"))
+    faults = [each for each in plan.faults if not isinstance(each, Rot | Blank | ChangeVote)]
+    faults += [
+        Damage(random.randrange(plan.duration_us), target, random.choice((*DAMAGES, "diverge")))
+        for _ in range(random.choice((2, 4)))
+    ]
+    return evolve(plan, heal_all=True, faults=tuple(sorted(faults, key=lambda each: each.at_us)))
 
 
 def _with_plugins(random: Random, plan: Plan) -> Plan:

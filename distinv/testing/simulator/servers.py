@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -13,14 +15,14 @@ from distinv.core.leader import Leader
 from distinv.core.log import Log
 from distinv.election.api import ElectionFactory
 from distinv.entry import Entry, EntryKind, NodeId, Position, SnapshotHead, Voter, VoterSet
-from distinv.errors import CorruptLog, IdentityInUse, StorageError
+from distinv.errors import CorruptLog, IdentityInUse, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.inventory.state.numbering import Skip
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
-from distinv.runtime.reconcile import reconcile
+from distinv.runtime.reconcile import open_store
 from distinv.runtime.restore import first_records
 from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.backend import Backend
@@ -31,7 +33,7 @@ from distinv.server.identity_check import IdentityCheck
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.disk import Disk
-from distinv.testing.simulator.faults import Trap
+from distinv.testing.simulator.faults import DAMAGES, Trap
 from distinv.testing.simulator.plugins import ServerPlugins
 from distinv.testing.simulator.switches import describe
 from distinv.testing.simulator.world import Process, World
@@ -40,7 +42,7 @@ from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring, make_box
 from distinv.wire.messages import AdminRequest
 from distinv.wire.seal import KeySeal
-from distinv.wire.versions import PROTOCOL_VERSIONS
+from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 APPLY_PER_TURN = 8
 STALL_GRACE_US = 150_000
@@ -54,6 +56,19 @@ class WatchedMachine(StateMachine):
     who: str
     keep: Callable[[Snapshot], None]
     """Callback that receives a copy of the store whenever a checkpoint makes it durable."""
+
+    def spoil(self, how: str) -> bool:
+        """Change the store behind the machine's back. Return whether anything has changed."""
+        if self.damage or self.cluster_settings.protocol < Since.ROW_CHECKSUMS:
+            return False
+        self.flush()
+        if how == "diverge":  # Every row still passes its check, as after a nondeterministic bug.
+            self._tables._digest_sum += 1
+            return True
+        return (
+            not self._is_converting
+            and sqlite3.Connection.execute(self._database, DAMAGES[how]).rowcount > 0
+        )
 
     def checkpointer(self) -> Callable[[], Position]:
         copy, position = self.snapshot_writer(Path()), self.position
@@ -109,6 +124,7 @@ class SimServer(Process):
         """The durable contents of the store, which survive a crash."""
         self._snapshots = MemorySnapshots(world.config.limits, self._open_copy)
         self._installing = False
+        self._spoiled: WatchedMachine | None = None
         self._last_log: Log | None = None
         """The log of the most recent engine."""
         self.node_id = NodeId(0)
@@ -160,8 +176,9 @@ class SimServer(Process):
             self.broken = str(problem)
             world.note(self.name, f"cannot start: {problem}")
             return
-        machine = self._open_store()
-        recovered, begun = reconcile(machine, recovered, self._snapshots.installed(), self.name)
+        machine, recovered, begun, self._damage = open_store(
+            self._open_store, recovered, self._snapshots, self.name
+        )
         if begun is not None:
             world.note(
                 self.name,
@@ -237,6 +254,7 @@ class SimServer(Process):
             group=BROADCAST,
             keyring=self._keyring,
             backend=self._backend(),
+            damage=self._damage,
         )
         world.note(self.name, f"started; last log entry is {self.engine.node.log.last_index}")
         self.wake(world.now + 10)
@@ -264,7 +282,8 @@ class SimServer(Process):
         assert isinstance(machine, StateMachine)
         if machine.position.index and self.random.random() < 0.5:
             # The whole store happened to reach the disk.
-            self._store = machine.snapshot_writer(Path())()
+            with suppress(StoreDamaged):
+                self._store = machine.snapshot_writer(Path())()
         machine.abandon()
         self._last_log = self.engine.node.log
         self.engine = None
@@ -345,6 +364,25 @@ class SimServer(Process):
         machine.world, machine.who, machine.keep = self.world, self.name, self._keep
         return machine
 
+    def damage(self, how: str) -> bool:
+        machine = None if self.engine is None else self.engine.machine
+        with suppress(StoreDamaged):
+            if isinstance(machine, WatchedMachine) and machine.spoil(how):
+                self.world.note(self.name, f"has a damaged store ({how})")
+                self._spoiled = machine
+                return True
+        return False
+
+    @property
+    def needs_repair(self) -> bool:
+        """Whether the store is bad, even if the server has not noticed that yet."""
+        engine = self.engine
+        if engine is None or engine.node.withdrawn or engine.node.is_suspect:
+            return True
+        with suppress(StoreDamaged):  # Later writes may have overwritten the damage.
+            return engine.machine is self._spoiled and bool(self._spoiled.problems())
+        return True
+
     def _keep(self, store: Snapshot) -> None:
         self._store = store
 
@@ -368,7 +406,7 @@ class SimServer(Process):
         except StorageError as problem:
             self.world.note(self.name, f"discards a snapshot: {problem}")
             snapshots.discard()
-            engine.snapshot_rejected(self.now)
+            engine.snapshot_rejected(problem, self.now)
         else:
             from_log = self.world.plan.shared_log
             if replace_store(engine, snapshots, head, self.now, from_log=from_log):
@@ -510,6 +548,8 @@ class SimServer(Process):
         if engine.node.outdated:
             self._restart_empty()
             return
+        if engine.repair.damage and self._spoiled is None:
+            raise SafetyViolation(f"{self.name} gave up an intact store: {engine.repair.damage}")
         self._check(engine, now)
         self._due = engine.deadline()
         if engine.apply_waiting and not defers:

@@ -165,7 +165,7 @@ class RelayServer(SimServer):
     async def copy_store(self) -> SnapshotSource:
         assert self.engine is not None
         assert isinstance(self.engine.machine, StateMachine)
-        return self._snapshots.maker(self.engine.machine)()
+        return self._snapshots.maker(self.engine.machine, verify=self._spoiled is not None)()
 
     async def install(self, head: SnapshotHead) -> None:
         await self.sleep(self.random.randrange(5_000))

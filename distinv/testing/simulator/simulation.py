@@ -88,6 +88,8 @@ FAST_TIMING = {
 }
 """Shorter timer values, so that slow background tasks also happen during a short run."""
 
+REPAIR_TIMING = {"compare_us": 200_000, "scrub_pause_us": 300_000, "snapshot_rest_us": 500_000}
+
 ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, **HOSTILE}
 MULTICASTS: dict[str, MulticastFactory] = {"fanout": fanout, "group": group}
 
@@ -189,6 +191,8 @@ class Simulation:
         limits = evolve(settings.limits, log_keep_entries=plan.keep, snapshot_chunk_bytes=8_000)
         if plan.shared_log:
             limits = evolve(limits, snapshot_chunk_bytes=40_000, log_growth_percent=0)
+        if plan.has_damage:
+            timing = evolve(timing, **REPAIR_TIMING)
         if plan.tight:
             limits = evolve(limits, **TIGHT)
         if plan.archiving:
@@ -418,6 +422,11 @@ class Simulation:
             self.clients[0].switch_finally(self._random)
         if not world.run_until(world.now + self.plan.timeout_factor * PROGRESS_US, self._finished):
             return f"liveness: {self._describe_stall()}"
+        until = world.now + self.plan.timeout_factor * PROGRESS_US
+        while (damaged := self.budget.damaged) and (damaged.needs_repair or self._behind()):
+            if world.now > until:
+                return f"liveness: {damaged.name} has not repaired its store"
+            world.run_until(world.now + TARGET_POLL_US, lambda: False)
         for client in self.clients:
             if client.problems:
                 return f"liveness: {client.problems[0]}"

@@ -66,7 +66,7 @@ async def _overview(visit: Visit) -> Response:
         rows=[_stock_of(copy, item, chosen.location) for item in items],
         recent=list(islice((each for each in copy.recent() if each.lines), RECENT)),
         servers_are_well=stock.is_current
-        and all(each.role in _HEALTHY_ROLES for each in stock.servers)
+        and all(each.role in _HEALTHY_ROLES and not each.suspect for each in stock.servers)
         and all((each.lag or 0) <= _LAG_MAX for each in stock.servers),
     )
 

@@ -1,0 +1,184 @@
+"""Servers with real files replace a damaged store, whenever they find the damage."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing, suppress
+from itertools import count
+
+import anyio
+import pytest
+from attrs import evolve
+from cluster_kit import DEADLINE_S, MemoryCluster, eventually, real_time, running, with_timing
+
+from distinv.config import SECOND, Limits
+from distinv.errors import StorageError, StoreDamaged
+from distinv.runtime import driver, recovery, snapshots
+from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.testing.cluster import quick
+from distinv.testing.processes import ServerProcesses
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend(virtual_time):
+    return virtual_time
+
+
+def short_log(directory, *, shared=False, expect=3):
+    config = with_timing(quick(), compact_us=SECOND // 2, beacon_us=SECOND // 2)
+    config = evolve(config, limits=evolve(config.limits, log_keep_entries=4))
+    if shared:
+        log = MemoryLogService(lambda: driver.calendar_us()).open
+        return MemoryCluster(directory, None, config=config, log=log)
+    return MemoryCluster(directory, expect, config=config)
+
+
+async def stock(client, server):
+    await anyio.sleep(2)  # The servers learn each other's versions, in virtual time.
+    await client.put_item("MUG")
+    for _ in range(9):
+        await client.receive({"MUG": 1})
+    await eventually(lambda: server._engine.node.log.base.index > 3)
+
+
+def change_level(store):
+    with closing(sqlite3.connect(store)) as database, database:
+        assert database.execute("UPDATE levels SET on_hand = on_hand + 64").rowcount
+
+
+def is_repaired(server):
+    engine = server._engine
+    return bool(engine.control.maintenance.repairs) and not engine.node.withdrawn
+
+
+DAMAGES = {
+    "level": change_level,
+    "header": lambda store: store.write_bytes(bytes(100) + store.read_bytes()[100:]),
+    "truncated": lambda store: store.write_bytes(store.read_bytes()[:8192]),
+    "missing": lambda store: store.unlink(),
+}
+
+
+@pytest.mark.parametrize(
+    ("damage", "shared"), [*[(each, False) for each in DAMAGES], ("level", True), ("header", True)]
+)
+async def test_store_that_was_damaged_while_stopped_is_replaced(tmp_path, damage, shared):
+    cluster, store = short_log(tmp_path, shared=shared), tmp_path / "node-3" / STORE_FILE
+    async with cluster.server(1), cluster.server(2), cluster.client() as client:
+        async with running(cluster.server(3)) as (server,):
+            await stock(client, server)
+            node = server._engine.self_id
+        DAMAGES[damage](store)
+        async with cluster.server(3) as server:
+            await eventually(lambda: is_repaired(server))
+            assert server._engine.self_id == node
+            assert server._engine.machine.digest() == await client.digest()
+    assert (store.parent / "damaged-1" / STORE_FILE).exists()
+
+
+@pytest.mark.parametrize(
+    ("owner", "step"),
+    [(FileSnapshots, "write"), (FileSnapshots, "set_aside"), (snapshots, "install_snapshot")],
+)
+async def test_outvoted_store_never_returns_after_a_crash_during_its_repair(
+    tmp_path, monkeypatch, owner, step
+):
+    def crash(*arguments):
+        original(*arguments)
+        raise StorageError("the power fails")
+
+    cluster, original = short_log(tmp_path), getattr(owner, step)
+    async with cluster.server(1), cluster.server(2), cluster.client() as client:
+        with suppress(StorageError), monkeypatch.context() as patch:
+            async with running(cluster.server(3)) as (server,):
+                await stock(client, server)
+                patch.setattr(owner, step, crash)
+                server._engine.machine._tables.level("MUG", "main").on_hand += 64
+                await client.receive({"MUG": 1})
+                await eventually(lambda: server._opened.driver.failure is not None)
+        digest = await client.digest()
+        if step == "write":
+            with pytest.raises(StorageError, match="contradicted"):
+                recovery.recover(tmp_path / "node-3")
+        async with cluster.server(3) as server:
+            engine = server._engine
+            assert engine.node.has_store == (step == "install_snapshot")
+            await eventually(lambda: engine.machine.digest() == digest)
+    assert not (tmp_path / "node-3" / "outvoted").exists()
+
+
+def test_only_the_first_and_the_latest_damaged_store_are_kept(tmp_path):
+    for content in "abcd":
+        (tmp_path / STORE_FILE).write_text(content)
+        FileSnapshots(tmp_path, Limits()).set_aside()
+    assert [each.read_text() for each in sorted(tmp_path.rglob(STORE_FILE))] == ["a", "d"]
+
+
+async def test_damaged_store_is_not_saved_in_the_shared_log(tmp_path):
+    cluster = short_log(tmp_path, shared=True)
+    async with running(cluster.server(1)) as (server,), cluster.client() as client:
+        await stock(client, server)
+        server._engine.flush()
+        server._engine.machine._database.execute("UPDATE ledger SET actor = 'x' WHERE seq = 3")
+        with pytest.raises(StoreDamaged):
+            await server._opened.driver.copy_store()
+        await eventually(lambda: server._engine.node.is_suspect)
+
+
+async def test_sole_server_keeps_an_unreadable_store_and_advises_salvage(tmp_path):
+    cluster, store = short_log(tmp_path, expect=1), tmp_path / "node-1" / STORE_FILE
+    async with running(cluster.server(1)) as (server,), cluster.client() as client:
+        await stock(client, server)
+    DAMAGES["header"](store)
+    content = store.read_bytes()
+    with pytest.raises(StoreDamaged, match=r"Keep all files.*distinv salvage"):
+        async with running(cluster.server(1)):
+            pass
+    assert store.read_bytes() == content
+
+
+@real_time
+async def test_no_call_fails_while_a_real_leader_repairs_its_store(tmp_path, quick_program):
+    sold = 0
+
+    async def sell(till):
+        nonlocal sold
+        for number in count():
+            await till.ship({"MUG": 1})
+            sold += 1
+            await till.level("MUG", read="local" if number % 2 else "linearizable")
+            if done.is_set():
+                return
+
+    done = anyio.Event()
+    async with (
+        ServerProcesses(3, directory=tmp_path, program=quick_program) as servers,
+        servers.client("till") as till,
+    ):
+        await till.put_item("MUG")
+        await till.receive({"MUG": 1_000_000}, reference="the-first-delivery")
+        victim = await servers.leader()
+        async with anyio.create_task_group() as tills:
+            for _ in range(4):
+                tills.start_soon(sell, till)
+            await eventually(lambda: sold > 20)
+            await anyio.to_thread.run_sync(damage_history, victim.data_dir / STORE_FILE)
+            with anyio.fail_after(DEADLINE_S):
+                while "replaced the damaged store" not in victim.log:
+                    (entry,) = await till.ledger(reference="the-first-delivery")
+                    assert entry.actor == "till"
+            done.set()
+        statuses = await servers.wait_converged()
+        assert [each.digest for each in statuses] == [(await till.digest()).value] * 3
+        assert (await till.level("MUG")).on_hand == 1_000_000 - sold
+
+
+def damage_history(store):
+    """Change the history under a running server, as soon as the server has written some."""
+    with closing(sqlite3.connect(store, DEADLINE_S, isolation_level=None)) as database:
+        while not database.total_changes:
+            database.execute("UPDATE ledger SET actor = 'tilt' WHERE seq >= 2")
+            database.execute("UPDATE ledger_blocks SET body = zeroblob(length(body))")

@@ -1,0 +1,330 @@
+"""Servers compare their states, and replace a damaged or outvoted store (`server/repair.py`)."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+from virtual_cluster import VirtualCluster, first_entry, level_of, shown, status
+
+from distinv.api import calls, query_builders
+from distinv.client.status import store_problems
+from distinv.config import SECOND
+from distinv.errors import StoreDamaged
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol import queries
+from distinv.inventory.protocol.outcomes import decode_outcome
+from distinv.testing.virtual_hosts import Server
+
+
+class Shop(VirtualCluster):
+    """A cluster with five mugs. The commands with seqs 3 to 8 leave that level unchanged."""
+
+    def __init__(self, count=3, *, voters=3, late=0, keep=1_000, old=0):
+        super().__init__(0)
+        self.config = evolve(self.config, limits=evolve(self.config.limits, log_keep_entries=keep))
+        log = [first_entry(9, {n: n for n in range(1, voters + 1)})]
+        self.servers = [
+            Server(self, n, log if n <= voters else (), node=n, expect=9)
+            for n in range(1, count + 1)
+        ]
+        for server in self.servers[: count - late]:
+            speaks = {"speaks": (1, 3)} if server.id <= old else {}
+            server.start(endpoint=self.endpoint(server.id, **speaks))
+        self.settle()
+        self.run(2 * SECOND)  # The first command then enables the newest protocol.
+        self.put_mugs()
+        for _ in range(3):
+            self.do(calls.receive({"mug": 1}))
+            self.do(calls.ship({"mug": 1}))
+        self.run((11 if keep < 1_000 else 4) * SECOND)
+
+    def do(self, call):
+        """Run a command, and return its error code or None."""
+        ended = self.ends(self.till.submit(call))
+        assert ended.error is None
+        return getattr(decode_outcome(ended.value), "code", None)
+
+    def mugs(self, **options):
+        return level_of(self.ends(self.till.ask(query_builders.level("mug"), **options)))[0]
+
+    def ledger_error(self):
+        result = queries.decode_query_result(
+            self.ends(self.till.ask(query_builders.ledger())).value
+        )
+        return getattr(result, "code", None)
+
+    @property
+    def followers(self):
+        return [each for each in self.servers if each.alive and not each.serves]
+
+    def until_repaired(self, *servers):
+        self.until(lambda: all(repairs(each) and not withdrawn(each) for each in servers))
+        self.run(3 * SECOND)
+        running = [each for each in self.servers if each.alive]
+        assert store_problems([*map(status, running)]) == ()
+        assert len({each.machine.state_digest() for each in running}) == 1
+        assert [each for each in running if each.machine.problems()] == []
+        assert {each for each in running if repairs(each)} == set(servers)
+
+
+def repairs(server):
+    return server.engine.control.maintenance.repairs
+
+
+def withdrawn(server):
+    return server.engine.node.withdrawn
+
+
+def tamper(server, statement):
+    machine = server.machine
+    machine.flush()
+    assert machine._database.execute(statement).rowcount
+
+
+def damage_level(server):
+    tamper(server, "UPDATE levels SET on_hand = 69 WHERE sku = 'mug'")
+    server.machine._load()  # Empty the caches.
+
+
+def damage_history(server, seq=4):
+    tamper(server, f"UPDATE ledger SET actor = 'x' WHERE seq = {seq}")
+
+
+def scrub_now(server):
+    server.engine.repair._scrub_at = 0
+
+
+def diverge(shop, *servers):
+    """Make each server compute another level, which it then stores with a valid checksum."""
+    for error, server in enumerate(servers, 1):
+        server.machine._tables.level("mug", "main").on_hand += error
+    shop.do(calls.receive({"mug": 1}))
+
+
+# --- comparing ------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("who", ["leader", "follower"])
+def test_outvoted_server_is_repaired_while_idle_and_keeps_its_journal(who):
+    shop = Shop()
+    victim = shop.leader if who == "leader" else shop.followers[0]
+    diverge(shop, victim)
+    journal = victim.storage.read(1, 9, 1 << 20)
+    shop.until_repaired(victim)
+    assert victim.storage.read(1, 9, 1 << 20) == journal
+    assert shop.mugs() == 6
+
+
+def test_outvoted_server_is_found_while_the_log_is_never_idle():
+    shop = Shop()
+    victim = shop.followers[0]
+    diverge(shop, victim)
+    for _ in range(40):
+        shop.do(calls.receive({"mug": 1}))
+        shop.run(SECOND // 10)
+    assert repairs(victim) == 1
+    shop.until_repaired(victim)
+
+
+def test_three_different_states_raise_an_alarm_and_nothing_is_discarded():
+    shop = Shop()
+    machines = [each.machine for each in shop.servers]
+    diverge(shop, *shop.followers)
+    shop.run(5 * SECOND)
+    assert all("disputed" in status(each).store_problem for each in shop.servers)
+    assert all(each.suspect for each in shop.till.session.servers)
+    assert [each.machine for each in shop.servers] == machines
+
+
+def test_tie_is_decided_when_the_third_server_returns():
+    shop = Shop()
+    victim, absent = shop.followers
+    absent.crash(keep_store=True)
+    diverge(shop, victim)
+    shop.run(5 * SECOND)
+    assert all("disputed" in status(each).store_problem for each in (victim, shop.leader))
+    absent.start()
+    shop.until_repaired(victim)
+
+
+def test_tie_is_not_decided_by_a_copy_of_one_side():
+    shop = Shop(3, voters=1, late=1, keep=2)
+    diverge(shop, shop.leader)
+    shop.run(4 * SECOND)
+    shop.servers[2].start()
+    shop.run(8 * SECOND)
+    assert shop.servers[2].logged("s1 has a disputed store")
+    assert [each.machine.seq for each in shop.servers] == [9, 9, 0]
+
+
+# --- repairing ------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("call", ["sale", "read", "local read"])
+def test_call_that_meets_damage_on_the_leader_is_answered_correctly(call):
+    shop = Shop()
+    victim = shop.leader
+    damage_level(victim)
+    if call == "sale":
+        assert shop.do(calls.ship({"mug": 20})) == "insufficient_stock"
+    assert shop.mugs(linearizable=call != "local read") == 5
+    shop.until_repaired(victim)
+
+
+def test_withdrawn_leader_hands_over_without_waiting_for_its_repair():
+    shop = Shop()
+    victim = shop.leader
+    victim.engine.repair._fetch_at = shop.now + 20 * SECOND
+    damage_level(victim)
+    assert shop.do(calls.ship({"mug": 2})) is None
+    assert withdrawn(victim)
+    assert shop.mugs(linearizable=False) == 3
+    shop.followers[shop.followers[0] is victim].crash()
+    assert shop.do(calls.ship({"mug": 2})) is None, "the withdrawn server completes the quorum"
+    shop.until_repaired(victim)
+
+
+def test_scrub_repeats_and_finds_damage_that_nobody_reads():
+    shop = Shop()
+    victim = shop.followers[0]
+    victim.crash(keep_store=True)
+    victim.config = evolve(shop.config, timing=evolve(shop.timing, scrub_pause_us=5 * SECOND))
+    victim.start()
+    shop.run(3 * SECOND)
+    damage_history(victim)
+    shop.until_repaired(victim)
+
+
+def test_two_damaged_servers_are_repaired_from_the_third():
+    shop = Shop()
+    victims = shop.leader, shop.followers[0]
+    for victim in victims:
+        damage_level(victim)
+    assert shop.do(calls.ship({"mug": 2})) is None
+    shop.until_repaired(*victims)
+
+
+def test_snapshot_behind_the_store_is_followed_by_the_journal():
+    shop = Shop()
+    victim, absent = shop.followers
+    absent.crash()
+    for count in (1, 2):  # The second repair gets the snapshot that was made for the first.
+        damage_level(victim)
+        shop.do(calls.ship({"mug": 1}))
+        shop.do(calls.ship({"mug": 1}))
+        shop.until_repaired(victim)
+        assert repairs(victim) == count
+    assert shop.leader.engine.control.maintenance.sender.floor() < victim.machine.position.index
+    assert victim.engine.node.log.base.index == 0
+
+
+def test_cluster_keeps_selling_if_every_server_has_damaged_history():
+    shop = Shop()
+    machines = [each.machine for each in shop.servers]
+    for seq, server in enumerate(shop.servers, 3):
+        damage_history(server, seq)
+    for _ in range(3):
+        assert shop.ledger_error() == StoreDamaged.code
+        assert shop.do(calls.ship({"mug": 1})) is None
+    assert len(store_problems([*map(status, shop.servers)])) == 3
+    assert [each.machine for each in shop.servers] == machines
+
+
+def test_receiver_of_a_damaged_snapshot_tells_the_sender_and_asks_another_server():
+    shop = Shop(4, late=1, keep=2)
+    victim, new = shop.leader, shop.servers[3]
+    damage_history(victim)
+    new.start()
+    shop.until(lambda: new.machine.seq == 8, 3 * SECOND)
+    shop.until_repaired(victim)
+    assert victim.logged("found damage in a snapshot")
+
+
+def test_server_without_a_store_contributes_the_longest_log():
+    shop = Shop(keep=5)
+    victim, (behind, absent) = shop.leader, shop.followers
+    behind.crash(keep_store=True)
+    shop.do(calls.ship({"mug": 2}))
+    absent.crash()
+    victim.crash(keep_store=False)
+    victim.start()
+    assert withdrawn(victim)
+    behind.start()
+    assert shop.mugs() == 3
+    shop.until_repaired(victim)
+
+
+def test_only_voter_is_repaired_from_its_learner():
+    shop = Shop(2, voters=1)
+    damage_level(shop.leader)
+    assert shop.do(calls.ship({"mug": 2})) is None
+    shop.until_repaired(shop.servers[0])
+    assert shop.mugs() == 3
+
+
+def test_damaged_learner_is_promoted_only_after_its_repair():
+    shop = Shop(3, voters=1, late=1)
+    leader, victim, new = shop.servers
+    victim.engine.repair._fetch_at = shop.now + 10 * SECOND
+    damage_history(victim)
+    scrub_now(victim)
+    new.start()
+    shop.run(9 * SECOND)
+    assert shown(leader)["s2"] == ("learner", False)
+    shop.until(lambda: shown(leader)["s2"] == ("follower", True))
+
+
+def test_consecutive_repairs_slow_down():
+    shop = Shop()
+    victim = shop.followers[0]
+    for _ in range(20):
+        victim.engine.repair.on_damage("a bad disk")
+        shop.run(SECOND)
+    assert repairs(victim) == 5
+
+
+def test_lost_store_is_fetched_from_older_servers_which_get_no_reports():
+    shop = Shop(keep=2, old=2)
+    victim = shop.servers[2]
+    victim.crash(keep_store=False)
+    victim.start()
+    shop.until_repaired(victim)
+    assert [each.engine.repair._reports for each in shop.servers] == [{}, {}, {}]
+
+
+# --- a sole server --------------------------------------------------------------------------------
+
+
+def test_sole_server_fails_only_the_calls_that_need_damaged_rows():
+    shop = Shop(1, voters=1)
+    damage_history(shop.leader)
+    assert shop.ledger_error() == StoreDamaged.code
+    assert shop.do(calls.reverse(4)) == StoreDamaged.code
+    assert shop.do(calls.ship({"mug": 2})) is None
+    assert shop.mugs() == 3
+
+
+def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
+    shop = Shop(2, voters=1, late=1)
+    server, new = shop.servers
+    damage_level(server)
+    server.sync_us = SECOND // 5
+    assert shop.do(calls.ship({"mug": 2})) == StoreDamaged.code
+    assert server.storage._durable.entries == []
+    new.start()
+    shop.run(4 * SECOND)
+    assert new.machine.seq == 0
+    assert shop.do(calls.ship({"mug": 2})) == StoreDamaged.code
+    assert shop.do(calls.put_item("tea")) is None
+
+
+def test_sole_server_stops_instead_of_rejecting_an_acknowledged_sale_on_replay(tmp_path):
+    shop = Shop(1, voters=1)
+    server = shop.leader
+    copy = server.machine.snapshot_writer(tmp_path)()
+    assert shop.do(calls.ship({"mug": 2})) is None
+    server.crash()
+    server.start(machine=StateMachine.from_snapshot(copy.read(0, copy.size_bytes), copy.head))
+    damage_level(server)
+    with pytest.raises(StoreDamaged, match=r"Keep all files.*distinv salvage"):
+        shop.run(10 * SECOND)
