@@ -251,6 +251,8 @@ class StateMachine(EntryApplier):
             if self._changed or not self.position.index:
                 # If nothing was applied since the last write, the digest sum is still current.
                 self._write_or_recover()
+                # Flushing now is cheap, and saves writing the same levels again a moment later.
+                self._written_ahead = self.limits.store_flush_rows
         position = _encode((self.position.index, self.time_us, self.seq, self._keys.count))
         if self.revoked:
             position += _encode(tuple(self.revoked.items()))
