@@ -10,7 +10,11 @@ from benchmarks.damaged_files import damage
 from benchmarks.damaged_store import LIMITS, Shop, append, run
 from distinv import InventoryStore, StoreDamaged, calls
 from distinv.api import query_builders as queries
+from distinv.api.calls import Call
+from distinv.api.values import receipt_of
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand
 
 
@@ -192,3 +196,50 @@ def test_state_digest_covers_the_history():
             run(machine, [calls.put_item("MUG"), calls.receive({"MUG": 5}, note=note)])
             digests.add(machine.state_digest())
     assert len(digests) == 2
+
+
+def sell_without_flush(machine, **options):
+    (opened,) = append(machine, OpenCommand(2, "till"))
+    sale = calls.ship({"SKU-0000": 6}, **options).encode()
+    append(machine, SessionCommand(opened.session, 1, 1, sale))
+
+
+def stock_in(path):
+    with InventoryStore(path, clock=lambda: 0) as store:
+        return store.level("SKU-0000").on_hand
+
+
+def test_unflushed_keyed_sale_survives_a_query_of_damaged_history(path):
+    with closing(StateMachine(str(path))) as machine:
+        run(machine, [calls.receive({"SKU-0001": 1})])
+        tamper(path, f"UPDATE ledger SET actor = 'x' WHERE seq = {machine.seq}")
+        sell_without_flush(machine, idempotency_key="new")
+        with pytest.raises(StoreDamaged):
+            machine.query(queries.ledger(sku="SKU-0001").encode())
+        assert machine.is_usable
+    assert stock_in(path) == 30
+
+
+def test_unflushed_sale_survives_a_scrub_of_its_damaged_level(path):
+    with closing(StateMachine(str(path))) as machine:
+        sell_without_flush(machine)
+        tamper(path, "UPDATE levels SET on_hand = 999 WHERE sku = 'SKU-0000' AND on_hand = 36")
+        with pytest.raises(StoreDamaged):
+            scrub(machine)
+        assert machine.damage
+        assert machine.is_usable
+    assert stock_in(path) == 30
+
+
+def test_damage_in_archived_history_postpones_its_removal(tmp_path):
+    path, month_us = tmp_path / "store", 30 * 86_400 * 10**6
+    with InventoryStore(path, clock=lambda: month_us) as store:
+        store.put_item("MUG")
+        record = store.machine.last_record(store.receive({"MUG": 5}).seq)
+    archive = Archive(seq=record.seq, fingerprint=fingerprint(record), after_seq=0, step_lines=9)
+    with InventoryStore(path, clock=lambda: 2 * month_us) as store:
+        store.execute([Call((archive,), None, receipt_of)])
+    tamper(path, "UPDATE ledger SET actor = 'x' WHERE seq = 1")
+    with InventoryStore(path, clock=lambda: 3 * month_us) as store:
+        assert store.ship({"MUG": 1}).levels[0].on_hand == 4
+        assert store.machine.damage_rejections == 1

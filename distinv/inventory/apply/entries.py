@@ -19,7 +19,7 @@ from typing import Self
 
 import msgspec
 
-from distinv.config import Limits
+from distinv.config import SECOND, Limits
 from distinv.core.sessions import SessionTable, Skip
 from distinv.entry import NO_BALLOT, Ballot, Entry, EntryKind, SnapshotHead, VoterSet, decode_voters
 from distinv.errors import InvalidRequest, StorageError, StoreDamaged, TooManyLines, UpgradeNeeded
@@ -91,6 +91,9 @@ class Applied(msgspec.Struct, frozen=True, gc=False):
 _encode = msgspec.msgpack.Encoder().encode
 _DROPPED_KEYS_MAX = 1_000
 """Maximum number of dropped cluster keys to remember."""
+_REMOVAL = -1
+"""The stamp of an entry's removal of archived history, which can be rejected like a command."""
+_REMOVAL_RETRY_US = 3_600 * SECOND
 
 
 class EntryApplier:
@@ -112,6 +115,8 @@ class EntryApplier:
         """Number of rows already written in the open transaction."""
         self._unflushed: list[tuple[Entry, tuple[int, ...]]] = []
         """The arguments with which `_apply` was called since the last flush."""
+        self._new_keys: dict[int, dict[str, bytes]] = {}
+        """The keys that were proved new, by unflushed entry. Damage may prevent a second proof."""
         self._executing: int | None = None
         """Stamp of the session command that is being applied."""
         self.damage_rejections = 0
@@ -272,7 +277,13 @@ class EntryApplier:
         if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
             execution.expire()
         if self._tables.ledger.horizon.due_us <= time_us:
-            remove_archived(self._tables, time_us)
+            self._executing = _REMOVAL
+            if _REMOVAL in self._rejected:
+                later_us = time_us + _REMOVAL_RETRY_US
+                use_horizon(self._tables, msgspec.structs.replace(self.horizon, due_us=later_us))
+            else:
+                remove_archived(self._tables, time_us)
+            self._executing = None
 
     def _apply_commands(self, entry: Entry, applied: list[Applied], build_results: bool) -> None:
         try:
@@ -286,6 +297,8 @@ class EntryApplier:
         self._keys.screen(
             [each.command for each in commands if type(each) is SessionCommand and each.command]
         )
+        if (index := self._tables.ledger.index) is not None:
+            index.keys.new = self._new_keys.setdefault(entry.index, index.keys.new).copy()
         for stamp, command in enumerate(commands, session_id(entry.index, 0)):
             if isinstance(command, SessionCommand):
                 self._executing = stamp
@@ -486,7 +499,7 @@ class EntryApplier:
             self._changed = True
             self.flush()
             return False
-        with self._reading():
+        with self._reading(may_write=False):
             return self._scrub.step()
 
     @property
@@ -494,7 +507,7 @@ class EntryApplier:
         return self._database.is_converting and not self.damage
 
     @contextmanager
-    def _reading(self) -> Iterator[None]:
+    def _reading(self, *, may_write: bool = True) -> Iterator[None]:
         """Guard a read. If it meets damage, raise StoreDamaged but keep the machine usable."""
         self._connection.check_usable()
         if self.damage:
@@ -502,7 +515,10 @@ class EntryApplier:
         try:
             yield
         except BaseException as error:
-            self._recover(error)
+            if may_write or type(error) is not StoreDamaged:
+                self._recover(error)
+            else:  # The cache may hold the only intact copy of a row that an unflushed entry needs.
+                self._database.note_damage(error)
             advice = "keep the store's files, and run `distinv salvage` or restore a backup"
             raise StoreDamaged(f"{error}; {advice}") from error
 
@@ -531,7 +547,7 @@ class EntryApplier:
                 # A standalone store has no idle time in which to convert its remaining rows.
                 self._changed = self._is_durable and self._is_converting
                 self._written_ahead = 0
-                self._unflushed = []
+                self._unflushed, self._new_keys = [], {}
 
     @property
     def flush_due(self) -> bool:
