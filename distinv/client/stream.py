@@ -32,6 +32,7 @@ from distinv.errors import (
     OutcomeUnknown,
     Overloaded,
     PermissionDenied,
+    StoreDamaged,
     VersionMismatch,
 )
 from distinv.inventory.protocol.commands import session_key
@@ -43,6 +44,7 @@ _FINAL_REJECTIONS: dict[str, type[DistinvError]] = {
     "invalid_request": InvalidRequest,
     "version_mismatch": VersionMismatch,
     "permission_denied": PermissionDenied,
+    "store_damaged": StoreDamaged,
 }
 """Rejection reasons that a retry cannot fix, with their exception classes."""
 

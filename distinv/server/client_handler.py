@@ -13,10 +13,11 @@ from typing import Any, Protocol
 from attrs import define
 from msgspec.structs import replace
 
+from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.config import Limits
 from distinv.credentials import Claims, encode_claims
 from distinv.entry import NodeId
-from distinv.errors import InvalidRequest
+from distinv.errors import InvalidRequest, StoreDamaged
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.client_reads import ClientReads
 from distinv.server.context import LeadershipView
@@ -98,6 +99,8 @@ class ClientHandler:
         self.submitted: list[LogCommand] = []
         self.wants_settings = False
         """Whether a command in this turn requires the cluster to switch to a newer protocol."""
+        self.expects_damage = False
+        """Whether some store is bad. A logged command stops each server that cannot apply it."""
         self.view = LeadershipView(False, False, False, None, None)
         self.not_appended: dict[str, int] = {}
         """Number of rejected command attempts, by reason."""
@@ -351,10 +354,17 @@ class ClientHandler:
         key = (message.session, message.number)
         try:
             command = self._check_command(message.command)
+            denied = "" if claims is None else self._machine.check_command_access(command, claims)
+            if self.expects_damage and not denied:
+                self._machine.check_history_for(command)
         except InvalidRequest as problem:
             self._reject(client, key, message.copy, "invalid_request", str(problem))
             return False
-        if claims is not None and (denied := self._machine.check_command_access(command, claims)):
+        except StoreDamaged as damage:
+            reason = "no_leader" if self.reads.has_intact_peer else damage.code
+            self._reject(client, key, message.copy, reason, str(damage)[:TEXT_CHARS_MAX])
+            return False
+        if claims is not None and denied:
             self._deny(client, message, claims, denied)
             return False
         needed = command.protocol
@@ -470,6 +480,8 @@ class ClientHandler:
 # Older clients receive responses in a format that they can read. Responses are converted as they
 # are sent, so that the replicated state does not depend on the client's version.
 
+_REASONS_SINCE = {"permission_denied": Since.CLAIMS, "store_damaged": Since.ROW_CHECKSUMS}
+
 
 class OlderClients:
     def __init__(self, protocol_of: Callable[[NodeId], int]) -> None:
@@ -479,8 +491,8 @@ class OlderClients:
     def convert(self, client: NodeId, message: Any, machine: Machine) -> Any:
         """Return the message, converted to this client's protocol version if necessary."""
         kind = type(message)
-        if kind is RequestNotAppended and message.reason == "permission_denied":
-            earlier = self._protocol_of(client) < Since.CLAIMS
+        if kind is RequestNotAppended and message.reason in _REASONS_SINCE:
+            earlier = self._protocol_of(client) < _REASONS_SINCE[message.reason]
             return replace(message, reason="invalid_request") if earlier else message
         if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= Since.MARKS:
             return message

@@ -130,6 +130,10 @@ class Machine(Protocol):
         """Return the reason why `claims` do not permit a decoded command, or "" if they do."""
         ...
 
+    def check_history_for(self, command: Any) -> None:
+        """Raise StoreDamaged if a decoded command needs history that is damaged."""
+        ...
+
     def check_query_access(self, query: bytes, claims: Claims) -> str:
         """Return the reason why `claims` do not permit a query, or "" if they do."""
         ...

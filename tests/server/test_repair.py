@@ -230,6 +230,23 @@ def test_cluster_keeps_selling_if_every_server_has_damaged_history():
     assert [each.machine for each in shop.servers] == machines
 
 
+@pytest.mark.parametrize("call", ["retry", "reversal"])
+def test_command_that_needs_history_which_no_server_has_stays_out_of_the_log(call):
+    shop = Shop()
+    order = calls.ship({"mug": 1}, idempotency_key="order")
+    shop.do(order)
+    shop.do(calls.ship({"mug": 1}))
+    shop.run(SECOND)
+    for server in shop.servers:
+        damage_history(server, 9)
+        scrub_now(server)
+    shop.run(2 * SECOND)
+    ended = shop.ends(shop.till.submit(order if call == "retry" else calls.reverse(9)))
+    assert isinstance(ended.error, StoreDamaged)
+    assert shop.do(calls.ship({"mug": 1}, idempotency_key="next")) is None
+    assert shop.mugs() == 2
+
+
 def test_receiver_of_a_damaged_snapshot_tells_the_sender_and_asks_another_server():
     shop = Shop(4, late=1, keep=2)
     victim, new = shop.leader, shop.servers[3]

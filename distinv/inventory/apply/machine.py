@@ -22,7 +22,7 @@ from distinv.inventory.database.schema import open_reader, read_state
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.permissions import check_locations, check_read, check_right
 from distinv.inventory.protocol import compatibility
-from distinv.inventory.protocol.commands import Command
+from distinv.inventory.protocol.commands import Command, Reverse, ReverseLines
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.queries import (
     DigestQuery,
@@ -107,6 +107,18 @@ class StateMachine(EntryApplier):
             return denied
         with self._reading():
             return check_locations(command, claims, self._tables, self.seq)
+
+    def check_history_for(self, command: Command) -> None:
+        """Raise StoreDamaged if the command's key, or a command that it reverses, is unreadable."""
+        seqs = [each.seq for each in command.operations if isinstance(each, Reverse | ReverseLines)]
+        if command.key:
+            with self._reading():
+                known = self._keys.get(command.key, self.time_us)
+                if self._database.in_transaction:
+                    self._tables.end_reads()
+            seqs += [known.seq] if known else []
+        for seq in seqs:
+            self._record(seq)
 
     def _record(self, seq: int) -> Record | None:
         with self._reading():
