@@ -6,7 +6,7 @@ import re
 import shutil
 import socket
 import subprocess
-from collections import defaultdict
+from collections import Counter, defaultdict
 from contextlib import ExitStack, suppress
 from types import SimpleNamespace
 from urllib.error import HTTPError
@@ -140,7 +140,7 @@ async def test_monitored_server_tests_commits_while_idle(monkeypatch):
 
 def test_metrics_report_a_damaged_store_and_its_repairs():
     metrics = ServerMetrics()
-    tick = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, {})
+    tick = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, Counter())
     metrics.on_events([evolve(tick, store_problem="has a damaged store", repairs=2)])
     with metrics.serving("127.0.0.1", 0) as (host, port):
         lines = get(f"http://{host}:{port}/metrics")[1].splitlines()

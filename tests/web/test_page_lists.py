@@ -105,7 +105,7 @@ async def test_location_filter_follows_the_stock(shop):
 
 
 async def test_server_with_a_damaged_store_is_shown(shop):
-    repair = (await shop.cluster.followers())[0]._engine.repair
+    repair = (await shop.cluster.followers())[0].cluster._engine.repair
     repair._fetch_at = 1 << 62
     repair.on_damage("a bad disk")
     await anyio.sleep(3)
