@@ -189,10 +189,14 @@ class Repair:
         self._client_handler.expects_damage = bool(others and (self.damage or node.damaged))
         self._alone_at = self._alone_at if others else now
         awaits_reports = len(reports) < len(others) and now < self._alone_at + self._silence_us
-        self._client_handler.reads.has_intact_peer = bool(intact) or awaits_reports
-        # A server with an empty store can apply a compacted log only after a snapshot.
-        is_alone = all(base and peer in reports and not reports[peer].applied for peer in others)
-        applier.alone_with = len(others) if is_alone else None
+        # These servers can apply the compacted log only after a snapshot.
+        behind = {peer for peer, each in reports.items() if base and not each.applied} | {
+            peer
+            for peer, (each, _) in self._reports.items()
+            if max(each.applied, others[peer].index) < base
+        }
+        self._client_handler.reads.has_intact_peer = bool({*intact} - behind) or awaits_reports
+        applier.alone_with = len(others) if len(behind) == len(others) else None
         applier.resume()
         if others or not node.may_change_settings:
             self._accompanied_at = now

@@ -335,6 +335,22 @@ def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
     assert shop.do(calls.put_item("tea")) is None
 
 
+def test_only_voter_keeps_selling_when_a_learner_returns_too_late_to_help():
+    shop = Shop(2, voters=1)
+    server, learner = shop.servers
+    learner.crash(keep_store=True)
+    server.crash(keep_store=True)
+    server.start()
+    damage_level(server)
+    assert shop.do(calls.ship({"mug": 2})) == StoreDamaged.code
+    learner.start()
+    shop.run(4 * SECOND)
+    damage_history(server)
+    assert shop.ledger_error() == StoreDamaged.code
+    assert shop.do(calls.ship({"mug": 2})) == StoreDamaged.code
+    assert shop.do(calls.put_item("tea")) is None
+
+
 def test_sole_server_stops_instead_of_rejecting_an_acknowledged_sale_on_replay(tmp_path):
     shop = Shop(1, voters=1)
     server = shop.leader
