@@ -18,7 +18,7 @@ from __future__ import annotations
 from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
-from distinv.entry import SnapshotHead
+from distinv.entry import Entry, SnapshotHead
 from distinv.server.client_handler import ClientHandler
 from distinv.server.cluster_settings import follow_limits
 from distinv.server.comparison import Comparison
@@ -78,13 +78,14 @@ class Applier:
         self.is_paused = not self._context.node.has_store or self._maintenance.is_purging()
         self.waiting = self.machine.position.index < self.commit and not self.is_paused
 
-    def _is_only_copy(self) -> bool:
-        """Return whether the next entry is new, and no other server can apply it."""
+    def _is_only_copy(self, entry: Entry) -> bool:
+        """Return whether the entry is new, and no other server can apply it."""
         node = self._context.node
-        is_sole_voter = node.serving and len(node.voters) == 1
+        is_sole_voter = len(node.voters) == 1 and not node.withdrawn
         return (
             is_sole_voter
             and isinstance(node.role, Leader)
+            and entry.ballot == node.role.ballot
             and len(node.role.followers) == self.alone_with
         )
 
@@ -119,7 +120,9 @@ class Applier:
         pending = client_handler.pending > 0
         settings, chosen = machine.cluster_settings, machine.chosen_limits
         earlier_us, rejections = machine.time_us, machine.damage_rejections
-        applied = machine.apply(entry, build_results=pending, reject_damaged=self._is_only_copy())
+        applied = machine.apply(
+            entry, build_results=pending, reject_damaged=self._is_only_copy(entry)
+        )
         if machine.cluster_settings is not settings or machine.chosen_limits is not chosen:
             follow_limits(context, machine)
         if machine.damage_rejections != rejections:

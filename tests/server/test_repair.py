@@ -321,6 +321,27 @@ def test_sole_server_fails_only_the_calls_that_need_damaged_rows():
     assert shop.mugs() == 3
 
 
+@pytest.mark.parametrize("while_stopped", [False, True])
+def test_sole_server_postpones_only_the_expiry_that_needs_a_damaged_level(while_stopped):
+    shop = Shop(1, voters=1)
+    server = shop.leader
+    shop.do(calls.put_item("tea"))
+    shop.do(calls.receive({"tea": 1}))
+    for sku in ("mug", "tea"):
+        assert shop.do(calls.reserve({sku: 1}, ttl=3)) is None
+    if while_stopped:
+        server.crash(keep_store=True)
+        shop.run(4 * SECOND)
+        server.start()
+    damage_level(server)
+    shop.run(4 * SECOND)
+    assert shop.do(calls.ship({"tea": 1})) is None
+    assert server.machine.damage_rejections == 1
+    tamper(server, "UPDATE levels SET on_hand = 5 WHERE sku = 'mug'")
+    server.machine._database.damage = ""
+    assert server.machine.problems() == []
+
+
 def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
     shop = Shop(2, voters=1, late=1)
     server, new = shop.servers

@@ -93,7 +93,7 @@ _DROPPED_KEYS_MAX = 1_000
 """Maximum number of dropped cluster keys to remember."""
 _REMOVAL = -1
 """The stamp of an entry's removal of archived history, which can be rejected like a command."""
-_REMOVAL_RETRY_US = 3_600 * SECOND
+_POSTPONE_US = 3_600 * SECOND
 
 
 class EntryApplier:
@@ -275,15 +275,21 @@ class EntryApplier:
         if keys.due_us <= time_us:
             keys.expire(time_us)
         if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
-            execution.expire()
+            execution.expire(self._begin_expiry)
+            self._executing = None
         if self._tables.ledger.horizon.due_us <= time_us:
             self._executing = _REMOVAL
             if _REMOVAL in self._rejected:
-                later_us = time_us + _REMOVAL_RETRY_US
+                later_us = time_us + _POSTPONE_US
                 use_horizon(self._tables, msgspec.structs.replace(self.horizon, due_us=later_us))
             else:
                 remove_archived(self._tables, time_us)
             self._executing = None
+
+    def _begin_expiry(self, reservation: int) -> int:
+        """Give an expiry a stamp. Return its delay if it has met damage, and otherwise 0."""
+        self._executing = stamp = _REMOVAL - reservation
+        return _POSTPONE_US if stamp in self._rejected else 0
 
     def _apply_commands(self, entry: Entry, applied: list[Applied], build_results: bool) -> None:
         try:

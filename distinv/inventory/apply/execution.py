@@ -6,6 +6,8 @@ the reply to the client.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 
 from distinv.config import Limits
@@ -79,20 +81,23 @@ class Execution:
         self._transaction: Transaction | None = None
         """Transaction of the last accepted command, or None if that command was a replay."""
 
-    def expire(self) -> None:
+    def expire(self, delay_us_of: Callable[[int], int]) -> None:
         """Expire the reservations whose deadline has passed, in order of (deadline, id).
 
         The expiries are recorded under the seq of the last command. After an outage, all
         reservations may be overdue at once, but each log entry expires only a limited number. Later
         entries expire the rest. Until then, the `holds` module treats overdue reservations as
-        expired.
+        expired. A reservation is extended instead if `delay_us_of` returns a delay for its id.
         """
         if self._next_due() is None:
             return
         transaction = self._between_commands()
         most = self._limits.reservations_expired
         while transaction.weight < most and (row := self._next_due()) is not None:
-            holds.expire(transaction, row)
+            if delay_us := delay_us_of(row.id):
+                holds.postpone(transaction, row, delay_us)
+            else:
+                holds.expire(transaction, row)
         self._add_signals(transaction)
         self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
         self._signal_ready_backorders()

@@ -227,6 +227,12 @@ def expire(transaction: Transaction, row: ReservationRow) -> None:
     _end(transaction, row, Kind.EXPIRE, NO_METADATA, State.EXPIRED)
 
 
+def postpone(transaction: Transaction, row: ReservationRow, delay_us: int) -> None:
+    """Extend an overdue reservation, because a damaged level keeps it from expiring."""
+    row = _change(transaction, row, deadline_us=transaction.time_us + delay_us)
+    transaction.record(Kind.EXTEND, NO_METADATA, subject=row)
+
+
 def _end(
     transaction: Transaction, row: ReservationRow, kind: Kind, about: Metadata, state: State
 ) -> None:

@@ -198,7 +198,7 @@ def expired_by_own_clock() -> AbstractContextManager[None]:
         time_us = execution.time_us
         if time_us:
             execution.time_us = max(time_us, now + engine.node.clocks.own_offset_us)
-            execution.expire()
+            execution.expire(lambda reservation: 0)
             execution.time_us = time_us
         original(engine, now)
 
