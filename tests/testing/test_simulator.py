@@ -315,7 +315,7 @@ def test_nearly_all_faults_fall_within_the_fault_phase() -> None:
 def test_small_seed_numbers_do_not_generate_the_newer_kinds_of_fault() -> None:
     """New fault kinds must not change the runs of low seeds, which regression tests rely on."""
     kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)
-    assert kinds == set(KINDS) - {"Move", "Ahead", "Revoke", "ChangeKey", "Switch"}
+    assert kinds == set(KINDS) - {"Move", "Ahead", "Damage", "Revoke", "ChangeKey", "Switch"}
 
 
 def test_cluster_makes_progress_with_one_second_syncs() -> None:
