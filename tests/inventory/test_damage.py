@@ -243,3 +243,21 @@ def test_damage_in_archived_history_postpones_its_removal(tmp_path):
     with InventoryStore(path, clock=lambda: 3 * month_us) as store:
         assert store.ship({"MUG": 1}).levels[0].on_hand == 4
         assert store.machine.damage_rejections == 1
+
+
+@pytest.mark.parametrize("shipped", [2, 3])
+def test_outdated_reservation_is_not_shipped_again(tmp_path, shipped):
+    path = tmp_path / "store"
+    with InventoryStore(path) as store:
+        store.put_item("MUG")
+        store.receive({"MUG": 9})
+        cart = store.reserve({"MUG": 3})
+    before = path.read_bytes()
+    with InventoryStore(path) as store:
+        store.fulfill(cart, {"MUG": shipped})
+        select = "SELECT rootpage FROM sqlite_master WHERE name = 'reservations'"
+        [(page,)] = store.machine._database.execute(select)
+    with path.open("r+b") as file:
+        file.write(before[file.seek((page - 1) * 4096) :][:4096])
+    with pytest.raises(StoreDamaged), InventoryStore(path) as store:
+        store.fulfill(cart)

@@ -184,7 +184,7 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     summaries: dict[str, Summary] | None = None
     """The summary of each table, or None before schema 6. `write_state` sets this field."""
     open_rows: tuple[int, int] | None = None
-    """Numbers of open reservations and stocktakes, which are found through unchecked indexes."""
+    """`NumberedTable.versions` of the reservations and of the stocktakes."""
     last_row: tuple[int, int, int] | None = None
     """Position and `row_checksum` of the last history row, which every reply needs."""
     history_digest: int = 0

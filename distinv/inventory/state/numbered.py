@@ -53,6 +53,7 @@ class NumberedTable(Generic[R]):
         "last",
         "live",
         "table",
+        "versions",
     )
 
     def __init__(self, table: Table, kind: type[R], closed_state: int) -> None:
@@ -63,6 +64,8 @@ class NumberedTable(Generic[R]):
         found = map(self.decoded, table.select(f"WHERE state < {closed_state}"))
         self.live: dict[int, R] = {row.id: row for row in found if row.state < closed_state}
         """Open rows by id. The order is arbitrary, so sort wherever the order affects a result."""
+        self.versions: int = sum(row.version for row in self.live.values())
+        """Sum of the open rows' versions, which reveals a missing or outdated row at startup."""
         self.changed: dict[int, R] = {}
         """Rows that have not been written yet."""
         self.last: int = max(table.last_key(), default=0)
@@ -75,6 +78,10 @@ class NumberedTable(Generic[R]):
         if row is not None or number > self.last:
             return row
         row = self.changed.get(number) or self.read(number)
+        if row is not None and row.state < self._closed_state:
+            raise StoreDamaged(
+                f"the store is damaged: row {number} of {self.table.name} is outdated"
+            )
         return None if row is None or self.horizon.covers(row) else row
 
     def missing(self, number: int) -> tuple[Reason, *tuple[int, ...]]:
@@ -86,7 +93,10 @@ class NumberedTable(Generic[R]):
 
     def put(self, row: R) -> None:
         """Insert or replace a row."""
+        if (before := self.live.get(row.id)) is not None:
+            self.versions -= before.version
         if row.state < self._closed_state:
+            self.versions += row.version
             self.live[row.id] = row
         else:
             self.live.pop(row.id, None)
@@ -98,7 +108,8 @@ class NumberedTable(Generic[R]):
         if row is not None:
             self.put(row)
         else:
-            del self.live[number], self.changed[number]
+            self.versions -= self.live.pop(number).version
+            del self.changed[number]
         self.last = last
 
     def write(self) -> None:

@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.schema import Database, StoreState
-from distinv.inventory.database.table import Row
+from distinv.inventory.database.table import CHECKSUM_MASK, Row
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
 from distinv.inventory.protocol.rejections import Reason, error_of
@@ -102,7 +102,9 @@ class Tables:
         self.counts = NumberedTable(database.counts, CountRow, closed_state=CountState.APPLIED)
         self.backorders = Backorders(self.reservations.rows.live.values())
         if state.open_rows not in (None, self.open_rows):
-            raise StoreDamaged("the store is damaged: an open reservation or stocktake is missing")
+            raise StoreDamaged(
+                "the store is damaged: an open reservation or stocktake is missing or outdated"
+            )
         self.barcodes = BarcodeIndex(database, exists=state.indexed_after is not None)
         self.last_counts = LastCounts(database)
         self.partial_reversals = PartialReversals(database)
@@ -141,7 +143,7 @@ class Tables:
 
     @property
     def open_rows(self) -> tuple[int, int]:
-        return len(self.reservations.rows.live), len(self.counts.live)
+        return self.reservations.rows.versions & CHECKSUM_MASK, self.counts.versions & CHECKSUM_MASK
 
     # --- finding cells ------------------------------------------------------------------------
 
