@@ -135,7 +135,9 @@ class Repair:
         reports = {peer: each for peer, (each, at) in known.items() if now - at < self._silence_us}
         node.damaged = {peer: each.withdrawn for peer, (each, _) in known.items() if each.suspect}
         self._inspect(now)
-        self._judge([*reports.values()], majority=(len(others) + 1) // 2 + 1)
+        # A disputed store is not copied, so waiting for those that need a copy would deadlock.
+        comparable = 1 + len(others) - sum(each.abstains for each in reports.values())
+        self._judge([*reports.values()], majority=max(2, comparable // 2 + 1))
         self._respond(others, reports, now)
         has_changed = before != (maintenance.problem, node.withdrawn, node.damaged)
         if has_changed:
@@ -224,8 +226,13 @@ class Repair:
             self._timing.compare_us if node.has_store else self._timing.retry_us
         )
         self._reported_index = index = self._applier.machine.position.index
-        samples, rejected = tuple(self._comparison.samples.items()), self._maintenance.rejected
-        report = StoreReport(index, samples, node.is_suspect, node.withdrawn, rejected)
+        maintenance = self._maintenance
+        is_behind = maintenance.fetch.source is not None and not node.is_repairing
+        abstains = is_behind or not node.has_store
+        samples = () if abstains else tuple(self._comparison.samples.items())
+        report = StoreReport(
+            index, samples, node.is_suspect, node.withdrawn, maintenance.rejected, abstains
+        )
         for peer, server in others.items():
             if endpoint.protocol_of(peer) >= Since.STATE_COMPARISON:
                 self._context.send(peer, report, now)

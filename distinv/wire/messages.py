@@ -408,6 +408,8 @@ class StoreReport(_Message, frozen=True, tag=84):
     """Whether the sender serves no clients."""
     rejected: Annotated[bytes, Meta(max_length=HASH_BYTES)]
     """Digest of the last snapshot in which the sender found damage, or empty."""
+    abstains: bool = False
+    """Whether the sender can take no sample until it gets a snapshot."""
 
 
 # --- follower reads (unordered) ---------------------------------------------------------------

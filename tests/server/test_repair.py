@@ -126,6 +126,22 @@ def test_outvoted_server_is_found_while_the_log_is_never_idle():
     shop.until_repaired(victim)
 
 
+def test_servers_that_need_a_snapshot_do_not_keep_a_dispute_open():
+    shop = Shop(5, voters=5, keep=2)
+    victim, _, *behind = shop.followers
+    for server in behind:
+        server.crash(keep_store=True)
+    for _ in range(10):
+        shop.do(calls.receive({"mug": 1}))
+    shop.run(11 * SECOND)  # The others compact their logs.
+    diverge(shop, victim)
+    shop.run(5 * SECOND)
+    assert "disputed" in status(shop.leader).store_problem
+    for server in behind:
+        server.start()
+    shop.until_repaired(victim)
+
+
 def test_three_different_states_raise_an_alarm_and_nothing_is_discarded():
     shop = Shop()
     machines = [each.machine for each in shop.servers]
