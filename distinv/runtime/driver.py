@@ -160,6 +160,7 @@ class Driver:
                         self._start(self._tick)
                     if isinstance(self._snapshots, FileSnapshots):
                         self._start(self._measure_disk, str(self._snapshots.data_dir))
+                        self._start(self._check_older_store)
                     self._start(self._read, self._transport)
                     self._start(self._read_discovery)
                     self._start(self._read_storage)
@@ -321,6 +322,15 @@ class Driver:
                 self._alarm.ring()
         finally:
             del self._probing[peer]
+
+    async def _check_older_store(self) -> None:
+        """Verify a store whose rows lack checksums, because new checksums would hide its damage."""
+        machine = self.engine.machine
+        if isinstance(machine, StateMachine) and machine.seq and not machine.has_checksums:
+            try:
+                (await self.copy_store()).close()
+            except StorageError as error:
+                self._observer_group.log(f"cannot verify the store: {error}", "warning")
 
     async def _run_job(self, job: BackgroundJob) -> None:
         try:

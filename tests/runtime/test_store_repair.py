@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from contextlib import closing, suppress
+from functools import partial
 from itertools import count
 
 import anyio
@@ -13,7 +14,7 @@ from cluster_kit import DEADLINE_S, MemoryCluster, eventually, real_time, runnin
 
 from distinv.config import SECOND, Limits
 from distinv.errors import StorageError, StoreDamaged
-from distinv.runtime import driver, recovery, snapshots
+from distinv.runtime import driver, recovery, snapshots, startup
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
@@ -108,6 +109,21 @@ async def test_outvoted_store_never_returns_after_a_crash_during_its_repair(
             assert engine.node.has_store == (step == "install_snapshot")
             await eventually(lambda: engine.machine.digest() == digest)
     assert not (tmp_path / "node-3" / "outvoted").exists()
+
+
+async def test_history_that_was_damaged_before_an_upgrade_is_replaced(tmp_path, monkeypatch):
+    cluster, store = short_log(tmp_path), tmp_path / "node-3" / STORE_FILE
+    async with cluster.server(1), cluster.server(2), cluster.client() as client:
+        with monkeypatch.context() as patch:
+            patch.setattr(startup, "make_endpoint", partial(startup.make_endpoint, speaks=(1, 3)))
+            async with running(cluster.server(3)) as (server,):
+                await stock(client, server)
+                assert server._engine.machine.cluster_settings.protocol == 3
+        with closing(sqlite3.connect(store)) as database, database:
+            assert database.execute("DELETE FROM ledger WHERE seq = 4").rowcount
+        async with cluster.server(3) as server:
+            await eventually(lambda: is_repaired(server))
+            assert server._engine.machine.problems() == []
 
 
 def test_only_the_first_and_the_latest_damaged_store_are_kept(tmp_path):

@@ -315,6 +315,10 @@ class StateMachine(EntryApplier):
         with self._reading():
             return self._tables.ledger.reader.last_record(up_to)
 
+    @property
+    def has_checksums(self) -> bool:
+        return self._database.summaries is not None and not self._database.is_converting
+
     def problems(self) -> list[str]:
         """Return a description of each violated invariant. This reads the whole store."""
         self._sessions.check()
