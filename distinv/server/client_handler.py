@@ -356,7 +356,7 @@ class ClientHandler:
             command = self._check_command(message.command)
             denied = "" if claims is None else self._machine.check_command_access(command, claims)
             if self.expects_damage and not denied:
-                self._machine.check_history_for(command)
+                self._machine.check_rows_for(command)
         except InvalidRequest as problem:
             self._reject(client, key, message.copy, "invalid_request", str(problem))
             return False

@@ -130,8 +130,8 @@ class Machine(Protocol):
         """Return the reason why `claims` do not permit a decoded command, or "" if they do."""
         ...
 
-    def check_history_for(self, command: Any) -> None:
-        """Raise StoreDamaged if a decoded command needs history that is damaged."""
+    def check_rows_for(self, command: Any) -> None:
+        """Raise StoreDamaged if a decoded command names rows that are damaged."""
         ...
 
     def check_query_access(self, query: bytes, claims: Claims) -> str:

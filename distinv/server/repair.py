@@ -188,7 +188,7 @@ class Repair:
         self._withdraw(not is_current or (bool(self.damage) and is_relieved))
         self._maintenance.repair_from(sources if self.damage and now >= self._fetch_at else [], now)
 
-        self._client_handler.expects_damage = bool(others and (self.damage or node.damaged))
+        self._client_handler.expects_damage = bool(self.damage or node.damaged)
         self._alone_at = self._alone_at if others else now
         awaits_reports = len(reports) < len(others) and now < self._alone_at + self._silence_us
         # These servers can apply the compacted log only after a snapshot.

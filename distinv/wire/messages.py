@@ -529,7 +529,7 @@ class RequestNotAppended(_Message, frozen=True, tag=54):
     - overloaded, gap or session_expired
     - invalid_request or permission_denied
     - version_mismatch: not all servers support the command
-    - store_damaged: the command needs damaged history, and no server is intact (protocol 4)
+    - store_damaged: the command needs damaged rows, and no server is intact (protocol 4)
     """
     detail: Text
     leader: Number

@@ -41,6 +41,8 @@ class Shop(VirtualCluster):
     def do(self, call):
         """Run a command, and return its error code or None."""
         ended = self.ends(self.till.submit(call))
+        if isinstance(ended.error, StoreDamaged):
+            return ended.error.code
         assert ended.error is None
         return getattr(decode_outcome(ended.value), "code", None)
 
@@ -358,6 +360,19 @@ def test_sole_server_postpones_only_the_expiry_that_needs_a_damaged_level(while_
     assert server.machine.problems() == []
 
 
+def test_sole_server_logs_no_command_that_it_could_not_replay_after_a_crash():
+    shop = Shop(1, voters=1)
+    order = calls.reserve({"mug": 1}, idempotency_key="order")
+    shop.do(order)
+    damage_level(shop.leader)
+    scrub_now(shop.leader)
+    shop.run(2 * SECOND)
+    assert shop.do(calls.ship({"mug": 1})) == shop.do(calls.fulfill(1)) == StoreDamaged.code
+    assert shop.leader.machine.damage_rejections == 0
+    assert shop.do(order) is None
+    assert shop.do(calls.ship({"tea": 1})) == "unknown_item"
+
+
 def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
     shop = Shop(2, voters=1, late=1)
     server, new = shop.servers
@@ -368,7 +383,7 @@ def test_rejection_for_damage_is_sent_only_once_nobody_can_replay_the_entry():
     new.start()
     shop.run(4 * SECOND)
     assert new.machine.seq == 0
-    assert shop.do(calls.ship({"mug": 2})) == StoreDamaged.code
+    assert shop.do(calls.reverse(3)) == StoreDamaged.code
     assert shop.do(calls.put_item("tea")) is None
 
 
@@ -384,7 +399,7 @@ def test_only_voter_keeps_selling_when_a_learner_returns_too_late_to_help():
     shop.run(4 * SECOND)
     damage_history(server)
     assert shop.ledger_error() == StoreDamaged.code
-    assert shop.do(calls.ship({"mug": 2})) == StoreDamaged.code
+    assert shop.do(calls.reverse(3)) == StoreDamaged.code
     assert shop.do(calls.put_item("tea")) is None
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import lru_cache
 from hashlib import blake2b
 from pathlib import Path
@@ -13,7 +13,7 @@ import msgspec
 from distinv.config import NO_KEY_LIMIT
 from distinv.credentials import Claims
 from distinv.entry import Position
-from distinv.errors import InvalidRequest, StoreDamaged, TooManyLines
+from distinv.errors import InvalidRequest, NotFound, StoreDamaged, TooManyLines
 from distinv.inventory.apply.entries import Applied, EntryApplier
 from distinv.inventory.database.check import problems
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
@@ -22,7 +22,8 @@ from distinv.inventory.database.schema import open_reader, read_state
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.permissions import check_locations, check_read, check_right
 from distinv.inventory.protocol import compatibility
-from distinv.inventory.protocol.commands import Command, Reverse, ReverseLines
+from distinv.inventory.protocol.commands import Command
+from distinv.inventory.protocol.declarations import OfCommand, OfReservation, Stock, Target
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.queries import (
     DigestQuery,
@@ -108,17 +109,27 @@ class StateMachine(EntryApplier):
         with self._reading():
             return check_locations(command, claims, self._tables, self.seq)
 
-    def check_history_for(self, command: Command) -> None:
-        """Raise StoreDamaged if the command's key, or a command that it reverses, is unreadable."""
-        seqs = [each.seq for each in command.operations if isinstance(each, Reverse | ReverseLines)]
-        if command.key:
-            with self._reading():
-                known = self._keys.get(command.key, self.time_us)
-                if self._database.in_transaction:
-                    self._tables.end_reads()
-            seqs += [known.seq] if known else []
-        for seq in seqs:
-            self._record(seq)
+    def check_rows_for(self, command: Command) -> None:
+        """Raise StoreDamaged if the command's key, or a row that it names, is unreadable."""
+        targets = [target for each in command.operations for target in each.touches()]
+        with self._reading():
+            known = self._keys.get(command.key, self.time_us) if command.key else None
+            for target in [OfCommand(known.seq)] if known else targets:
+                with suppress(NotFound):
+                    self._read_target(target)
+            if self._database.in_transaction:
+                self._tables.end_reads()
+
+    def _read_target(self, target: Target) -> None:
+        tables = self._tables
+        match target:
+            case Stock():
+                tables.level(target.sku, target.location)
+            case OfCommand():
+                tables.ledger.record(target.seq)
+            case OfReservation() if row := tables.reservations.rows.get(target.id):
+                for line in row.lines:
+                    tables.level(line[0], line[1])
 
     def _record(self, seq: int) -> Record | None:
         with self._reading():
