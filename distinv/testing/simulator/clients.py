@@ -19,6 +19,7 @@ from distinv.errors import (
     NoQuorum,
     OutcomeUnknown,
     PermissionDenied,
+    StoreDamaged,
     Unavailable,
     VersionMismatch,
 )
@@ -412,10 +413,12 @@ class SimClient(Process):
                 self._restart_with_new_credential()
             elif isinstance(completion.error, VersionMismatch) and isinstance(call, CommandCall):
                 self.world.history.on_version_mismatch(call, str(completion.error))
+            elif isinstance(completion.error, StoreDamaged) and self.world.plan.has_damage:
+                pass  # The damaged server hears from no intact one.
             elif not isinstance(completion.error, (Unavailable, OutcomeUnknown)):
                 raise SafetyViolation(f"{self.who}: {completion.error!r}")
             self.world.note(self.who, f"{type(completion.error).__name__}: {completion.error}")
-            not_applied = Unavailable | PermissionDenied | VersionMismatch
+            not_applied = Unavailable | PermissionDenied | VersionMismatch | StoreDamaged
             if isinstance(completion.error, not_applied) and command is not None:
                 self.world.history.on_unavailable(command.stream.session, command.number)
             return
