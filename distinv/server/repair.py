@@ -191,6 +191,7 @@ class Repair:
         self._client_handler.expects_damage = bool(self.damage or node.damaged)
         self._alone_at = self._alone_at if others else now
         awaits_reports = len(reports) < len(others) and now < self._alone_at + self._silence_us
+        awaits_reports |= 2 * (len(reports) + 1) <= len(others)  # The majority may be intact.
         # These servers can apply the compacted log only after a snapshot.
         behind = {peer for peer, each in reports.items() if base and not each.applied} | {
             peer

@@ -309,6 +309,16 @@ def test_damaged_learner_is_promoted_only_after_its_repair():
     shop.until(lambda: shown(leader)["s2"] == ("follower", True))
 
 
+def test_damaged_server_in_a_minority_does_not_fail_queries_for_the_cluster():
+    shop = Shop()
+    victim = shop.followers[0]
+    shop.isolate(victim)
+    damage_history(victim)
+    scrub_now(victim)
+    shop.run(5 * SECOND)
+    assert victim.engine.repair._client_handler.reads.has_intact_peer
+
+
 def test_consecutive_repairs_slow_down():
     shop = Shop()
     victim = shop.followers[0]
