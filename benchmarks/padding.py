@@ -16,7 +16,8 @@ from random import Random
 import msgspec
 
 from distinv import Limits
-from distinv.inventory.database.schema import open_second, read_state
+from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import renew_checksums
 from distinv.inventory.state.ledger_index import (
     FIRST_TIER_BITS,

@@ -32,7 +32,8 @@ from benchmarks.workload import PLENTY, SKUS
 from distinv import InventoryClient
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3
 from distinv.errors import DistinvError
-from distinv.inventory.database.schema import open_reader, read_state
+from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.schema import open_reader
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.testing.server_process import ServerFailed, wait_until

@@ -16,7 +16,7 @@ from distinv._util.progress import tracked
 from distinv.entry import Entry, EntryKind, VoterSet, decode_voters, follows
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import StoreState, read_state
+from distinv.inventory.database.contents import StoreState, read_state
 from distinv.runtime.applied import Mark, has_writer, read_mark
 from distinv.runtime.restore import read_with
 from distinv.runtime.snapshots import STORE_FILE

@@ -19,9 +19,9 @@ from attrs import evolve
 from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, StorageError
+from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.file_checksum import write_checksum
-from distinv.inventory.database.schema import read_state
 from distinv.inventory.database.snapshot import copy_store
 from distinv.runtime.backlog import read_backlog
 from distinv.runtime.ownership import give

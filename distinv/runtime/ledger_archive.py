@@ -34,16 +34,16 @@ from distinv.api.values import receipt_of
 from distinv.client.client import InventoryClient
 from distinv.entry import NO_BALLOT
 from distinv.errors import ConfigError, Rejected, StorageError
-from distinv.inventory.database.file import sync_directory, sync_file
-from distinv.inventory.database.file_checksum import verify_checksum, write_checksum
-from distinv.inventory.database.schema import (
+from distinv.inventory.database.contents import (
     EMPTY_STATE,
     Database,
     StoreState,
-    open_second,
     read_state,
     write_state,
 )
+from distinv.inventory.database.file import sync_directory, sync_file
+from distinv.inventory.database.file_checksum import verify_checksum, write_checksum
+from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.commands import Archive, Metadata
 from distinv.inventory.protocol.history import Record, fingerprint

@@ -15,6 +15,7 @@ from msgspec.msgpack import encode
 from msgspec.structs import astuple, replace
 
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.remains import HISTORY, has_total
 from distinv.inventory.database.replay import (
     OPENING_TYPES,
@@ -24,7 +25,6 @@ from distinv.inventory.database.replay import (
     Row,
     replayed_records,
 )
-from distinv.inventory.database.schema import Database, StoreState
 from distinv.inventory.database.scrub import check_table, sum_of_rows
 from distinv.inventory.database.table import Key
 from distinv.inventory.protocol.outcomes import CountRow, ItemRow, LocationRow, ReservationRow

@@ -22,15 +22,10 @@ from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
 from distinv.errors import ConfigError, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import problems
+from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import (
-    Database,
-    NewerSchema,
-    StoreState,
-    check_copy,
-    read_state,
-)
+from distinv.inventory.database.schema import NewerSchema, check_copy
 from distinv.inventory.database.snapshot import write_snapshot
 from distinv.inventory.state.digest import stock_digest
 from distinv.runtime.archive import is_unfinished

@@ -26,13 +26,9 @@ from distinv._util.times import (
 from distinv.api.arguments import time_us_of
 from distinv.entry import EntryKind, make_entry
 from distinv.errors import ConfigError, StorageError
+from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.replay import Replay, tracked_records
-from distinv.inventory.database.schema import (
-    Database,
-    StoreState,
-    open_second,
-    read_state,
-)
+from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import (
     drop_checksums,
     renew_checksums,

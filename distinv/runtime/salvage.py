@@ -15,11 +15,17 @@ from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database import schema
+from distinv.inventory.database.contents import (
+    EMPTY_STATE,
+    Database,
+    StoreState,
+    read_state,
+    write_state,
+)
 from distinv.inventory.database.file import FileLock, sync_file
 from distinv.inventory.database.file_checksum import write_checksum
 from distinv.inventory.database.remains import HISTORY, copy_remains, remaining_state
 from distinv.inventory.database.replay import OPENING_TYPES, Replay, StoredReplay
-from distinv.inventory.database.schema import EMPTY_STATE, Database, StoreState, read_state
 from distinv.inventory.protocol.outcomes import decode_recorded
 from distinv.inventory.state.horizon import Gap
 from distinv.runtime.backlog import Backlog, read_backlog
@@ -169,7 +175,7 @@ def _apply_exactly(backlog: Backlog, made: Path, done: Rebuild) -> bool:
 
 def _restart_history(database: Database) -> None:
     """Make the current state the opening balances, at a seq of its own; see `horizon.Salvage`."""
-    schema.write_state(database, replace(database.state, protocol=NEWEST_PROTOCOL))
+    write_state(database, replace(database.state, protocol=NEWEST_PROTOCOL))
     database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[NEWEST_PROTOCOL]}")
     state = schema.follow_protocol(database)
     if not state.has_opening:

@@ -24,8 +24,9 @@ from distinv.config import Limits
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.file import start_writeback, sync_directory, sync_file
-from distinv.inventory.database.schema import open_reader, read_state
+from distinv.inventory.database.schema import open_reader
 from distinv.inventory.database.snapshot import (
     Snapshot,
     install_snapshot,

@@ -14,8 +14,9 @@ from distinv._util.scratch import remove_abandoned, scratch_dir
 from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, StorageError, StoreDamaged
 from distinv.inventory.database.check import problems
+from distinv.inventory.database.contents import Database, read_state
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import Database, NewerSchema, check_copy, read_state
+from distinv.inventory.database.schema import NewerSchema, check_copy
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins

@@ -15,10 +15,7 @@ from distinv.api import calls
 from distinv.config import Limits
 from distinv.errors import IdempotencyKeyReused, InsufficientStock, TooManyKeys
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import (
-    MEMORY,
-    open_database,
-)
+from distinv.inventory.database.schema import MEMORY, open_database
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.inventory.state.key_filter import KeyFilter
 from distinv.model import Line

@@ -17,7 +17,8 @@ from sweeps import sweep
 from distinv import Limits, calls
 from distinv.api import query_builders
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import EMPTY_STATE, add_indexes, open_database, read_state
+from distinv.inventory.database.contents import EMPTY_STATE, read_state
+from distinv.inventory.database.schema import add_indexes, open_database
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import HistoryQuery, encode_query
 from distinv.inventory.state import keys, ledger_blocks, ledger_index

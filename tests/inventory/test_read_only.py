@@ -16,8 +16,8 @@ from inventory_kit import Log
 from distinv.api import calls
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import read_state
 from distinv.runtime.backup import back_up
 from distinv.runtime.verification import verify
 

@@ -32,10 +32,8 @@ from distinv.api.calls import Call
 from distinv.api.values import receipt_of
 from distinv.config import SECOND, Limits
 from distinv.inventory.database.check import problems
-from distinv.inventory.database.schema import (
-    open_second,
-    read_state,
-)
+from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import renew_checksums
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import Archive

@@ -15,10 +15,8 @@ from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.api.binding import run_now
 from distinv.api.stock_copy import StockCopy
-from distinv.inventory.database.schema import (
-    open_second,
-    read_state,
-)
+from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.schema import open_second
 from distinv.inventory.database.scrub import renew_checksums
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.wire.batch import ClusterSettings

@@ -11,7 +11,7 @@ import pytest
 
 from distinv import InventoryStore
 from distinv.inventory.database import check
-from distinv.inventory.database.schema import Database, read_state
+from distinv.inventory.database.contents import Database, read_state
 from distinv.inventory.database.scrub import renew_checksums
 
 DIGEST = "the state digest does not match the rows"

@@ -17,7 +17,8 @@ from distinv.api.store import InventoryStore
 from distinv.cli.main import main
 from distinv.config import Limits
 from distinv.errors import ConfigError
-from distinv.inventory.database.schema import open_reader, open_second, read_state
+from distinv.inventory.database.contents import read_state
+from distinv.inventory.database.schema import open_reader, open_second
 from distinv.inventory.database.scrub import renew_checksums
 from distinv.runtime import verification
 from distinv.runtime.verification import verify

@@ -26,13 +26,9 @@ from distinv.errors import InvalidRequest, StorageError, StoreDamaged, TooManyLi
 from distinv.inventory.apply.archiving import remove_archived, use_horizon
 from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.connection import StoreConnection
+from distinv.inventory.database.contents import StoreState, write_state
 from distinv.inventory.database.damage import is_damage
-from distinv.inventory.database.schema import (
-    MEMORY,
-    StoreState,
-    follow_protocol,
-    write_state,
-)
+from distinv.inventory.database.schema import MEMORY, follow_protocol
 from distinv.inventory.database.scrub import OutdatedRows, Scrub, check_on_opening, convert_rows
 from distinv.inventory.database.snapshot import load_snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted, is_from_later_release

@@ -16,9 +16,10 @@ from distinv.entry import Position
 from distinv.errors import InvalidRequest, NotFound, StoreDamaged, TooManyLines
 from distinv.inventory.apply.entries import Applied, EntryApplier
 from distinv.inventory.database.check import problems
+from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file import StoreFile
-from distinv.inventory.database.schema import open_reader, read_state
+from distinv.inventory.database.schema import open_reader
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.permissions import check_locations, check_read, check_right
 from distinv.inventory.protocol import compatibility

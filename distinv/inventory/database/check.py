@@ -15,9 +15,9 @@ from distinv._util.progress import report
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable
 from distinv.errors import StoreDamaged
+from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.index_check import index_problems
 from distinv.inventory.database.replay import PartialReversal, Replay, ReplayedLevel, Reversal, Row
-from distinv.inventory.database.schema import Database, StoreState, read_state
 from distinv.inventory.database.scrub import check_table
 from distinv.inventory.protocol.outcomes import (
     CountRow,

@@ -8,9 +8,10 @@ from pathlib import Path
 
 from distinv.entry import Position
 from distinv.errors import DistinvError, StorageError
+from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.damage import SQLITE_ERRORS, is_damage, storage_error
 from distinv.inventory.database.file import StoreFile
-from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, open_database, read_state
+from distinv.inventory.database.schema import MEMORY, WAL_KEPT_BYTES, open_database
 from distinv.inventory.database.snapshot import Snapshot, serialize, snapshot_of, write_snapshot
 
 

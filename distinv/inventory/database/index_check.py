@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from distinv._util.progress import tracked
 from distinv.config import Limits
+from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.replay import tracked_records
-from distinv.inventory.database.schema import Database, StoreState
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.keys import keys_forgotten_to
 from distinv.inventory.state.ledger_blocks import LedgerReader

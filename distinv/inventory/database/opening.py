@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 
 K = TypeVar("K")
 V = TypeVar("V")

@@ -19,8 +19,9 @@ from typing import TypeAlias, TypeVar
 from distinv._util.progress import report
 from distinv._util.scratch import scratch_dir
 from distinv.errors import StorageError
+from distinv.inventory.database.contents import Database
 from distinv.inventory.database.file_checksum import verify_checksum
-from distinv.inventory.database.schema import Database, open_reader
+from distinv.inventory.database.schema import open_reader
 
 T = TypeVar("T")
 

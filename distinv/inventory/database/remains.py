@@ -12,8 +12,8 @@ import msgspec
 from distinv._util.progress import report
 from distinv.errors import StoreDamaged
 from distinv.inventory.database import schema
+from distinv.inventory.database.contents import Database, StoreState, read_state, write_state
 from distinv.inventory.database.damage import SQLITE_ERRORS
-from distinv.inventory.database.schema import Database, StoreState
 from distinv.inventory.database.table import CHECKSUM_MASK, Key, Stored, Table
 from distinv.inventory.state.ledger_blocks import inflate
 
@@ -33,7 +33,7 @@ def remaining_state(copy: Path) -> StoreState | None:
     """Return the state row, unless it has more damage than one bit that its checksum locates."""
     with suppress(*_UNREADABLE, TypeError, ValueError), closing(_open(copy)) as database:
         with suppress(StoreDamaged):
-            return schema.read_state(database)
+            return read_state(database)
         ((_, body, _, checksum),) = database.execute("SELECT * FROM state")
         for bit in range(8 * len(body)):
             if crc32(mended := (int.from_bytes(body) ^ 1 << bit).to_bytes(len(body))) == checksum:
@@ -52,7 +52,7 @@ def copy_remains(copy: Path, state: StoreState, new: Database) -> dict[str, list
         schema.add_opening(new)
     if state.summaries is not None:
         schema.add_checksums(new, state)
-    schema.write_state(new, state)
+    write_state(new, state)
     new.reload()
     with suppress(*_UNREADABLE), closing(_open(copy)) as old:
         definitions = new.execute("SELECT sql, name FROM sqlite_master").fetchall()

@@ -18,8 +18,8 @@ import msgspec
 from attrs import Factory, define
 
 from distinv._util.progress import tracked
+from distinv.inventory.database.contents import Database
 from distinv.inventory.database.opening import OpeningRows
-from distinv.inventory.database.schema import Database
 from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
     SIGNALS,

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import Database, StoreState, check_schema, write_state
+from distinv.inventory.database.contents import Database, StoreState, write_state
+from distinv.inventory.database.schema import check_schema
 from distinv.inventory.database.table import CHECKSUM_MASK, Row, Summary, Table
 from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.ledger_blocks import inflate

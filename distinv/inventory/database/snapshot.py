@@ -24,17 +24,11 @@ from distinv._util.scratch import scratch_dir
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError, StoreDamaged
 from distinv.inventory.database.check import problems
+from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file import FileLock, replace_store, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
-from distinv.inventory.database.schema import (
-    MEMORY,
-    Database,
-    StoreState,
-    check_copy,
-    open_reader,
-    read_state,
-)
+from distinv.inventory.database.schema import MEMORY, check_copy, open_reader
 
 DIGEST_BYTES = 16
 _STEP_PAGES = 256

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import groupby
 from operator import itemgetter
 
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.hashes import digest_of
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.barcodes import codes_of, normal_form
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import AttributeValue

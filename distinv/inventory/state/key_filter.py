@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from zlib import crc32
 
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 
 _BITS_MIN = 1 << 21
 _BITS_FOR_EACH = 32

@@ -19,7 +19,7 @@ from typing import TypeAlias
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.history import Record, decode_effects
 
 Row: TypeAlias = tuple[int, int, str, bytes]

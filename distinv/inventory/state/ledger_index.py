@@ -28,7 +28,7 @@ from typing import ClassVar, TypeAlias
 
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.history import KeyUse, Record
 from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader
 

@@ -17,7 +17,7 @@ from zlib import crc32
 import msgspec
 
 from distinv.config import Limits
-from distinv.inventory.database.schema import Database, StoreState
+from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Record, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import row_checksum

@@ -6,7 +6,7 @@ from heapq import heapify, heappop, heappush
 
 import msgspec
 
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
 

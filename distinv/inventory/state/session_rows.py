@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from distinv.core.sessions import Session, decode_session, encode_session
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 
 
 class SessionRows:

@@ -7,7 +7,7 @@ from typing import NamedTuple, TypeAlias
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 
 Quantities: TypeAlias = tuple[tuple[str, str, int], ...]
 """Lines as (sku, location, quantity)."""

@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 
 from distinv.config import Limits
 from distinv.errors import StoreDamaged
-from distinv.inventory.database.schema import Database, StoreState
+from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.database.table import CHECKSUM_MASK, Row
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from distinv.inventory.database.schema import Database
+from distinv.inventory.database.contents import Database
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import ThresholdRow
 from distinv.inventory.state.cells import LOW, OUT, ThresholdCell

@@ -34,12 +34,8 @@ from distinv.entry import (
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import problems
-from distinv.inventory.database.schema import (
-    MEMORY,
-    Database,
-    StoreState,
-    read_state,
-)
+from distinv.inventory.database.contents import Database, StoreState, read_state
+from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.database.scrub import (
     drop_checksums,
     renew_checksums,
