@@ -239,6 +239,8 @@ class StoreBackend(Backend):
         machine = self.machine
         # A store has no peers to agree with, so its own settings take effect immediately.
         if commands and machine.cluster_settings != self._cluster_settings:
+            if machine.seq and not machine.has_checksums:
+                machine.check_indexes()  # The new checksums would hide older damage.
             commands = (self._cluster_settings, *self._overrides, *commands)
         payload = encode_batch(list(commands))
         entry = make_entry(machine.position, NO_BALLOT, self._now(), EntryKind.COMMANDS, payload)

@@ -15,6 +15,7 @@ from distinv.api.values import receipt_of
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
+from distinv.runtime.salvage import salvage
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand
 
 
@@ -261,3 +262,16 @@ def test_outdated_reservation_is_not_shipped_again(tmp_path, shipped):
         file.write(before[file.seek((page - 1) * 4096) :][:4096])
     with pytest.raises(StoreDamaged), InventoryStore(path) as store:
         store.fulfill(cart)
+
+
+def test_store_is_not_upgraded_with_a_key_missing_from_its_index(tmp_path):
+    path, order = tmp_path / "store", calls.ship({"MUG": 1}, idempotency_key="order")
+    with closing(StateMachine(str(path))) as machine:
+        append(machine, ClusterSettings(3), OpenCommand(1, "till"))
+        run(machine, [calls.put_item("MUG"), calls.receive({"MUG": 5}), order])
+    tamper(path, "UPDATE index_steps SET keys = x''")
+    with InventoryStore(path, clock=lambda: 0) as store, pytest.raises(StoreDamaged):
+        store.ship({"MUG": 1}, idempotency_key="order")
+    salvage(path, tmp_path / "new")
+    with InventoryStore(tmp_path / "new", clock=lambda: 0) as store:
+        assert store.ship({"MUG": 1}, idempotency_key="order").replayed

@@ -19,6 +19,7 @@ from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.damage import SQLITE_ERRORS, storage_error
 from distinv.inventory.database.file import StoreFile
+from distinv.inventory.database.index_check import index_problems
 from distinv.inventory.database.schema import open_reader
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.permissions import check_locations, check_read, check_right
@@ -330,6 +331,17 @@ class StateMachine(EntryApplier):
     @property
     def has_checksums(self) -> bool:
         return self._database.summaries is not None and not self._database.is_converting
+
+    def check_indexes(self) -> None:
+        """Raise StoreDamaged if a key or reference in the ledger cannot be looked up."""
+        self.flush()
+        with self._reading():
+            problem = None
+            with suppress(StoreDamaged):  # An unreadable row fails the calls that need it anyway.
+                state = read_state(self._database)
+                problem = next(index_problems(self._database, state, self.limits), None)
+            if problem:
+                raise StoreDamaged(f"the store is damaged: {problem}")
 
     def problems(self) -> list[str]:
         """Return a description of each violated invariant. This reads the whole store."""
