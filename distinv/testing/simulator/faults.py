@@ -609,7 +609,10 @@ class Damage(Fault):
 DAMAGES = {
     "level": "UPDATE levels SET on_hand = on_hand + 64",
     "missing-level": "DELETE FROM levels WHERE sku = (SELECT min(sku) FROM levels)",
-    "history": "UPDATE ledger SET time_us = time_us + 1 WHERE seq = (SELECT min(seq) FROM ledger)",
+    "history": (
+        "WITH oldest AS (SELECT min(seq) FROM ledger) "
+        "UPDATE ledger SET time_us = time_us + 1 WHERE seq IN oldest"
+    ),
     "block": "UPDATE ledger_blocks SET body = zeroblob(length(body))",
 }
 
