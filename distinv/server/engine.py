@@ -413,6 +413,8 @@ class Engine:
                 jobs += map(repair.watched, maintenance.take_jobs(self.machine, now))
         received = maintenance.fetch.complete and maintenance.received()
         self._had_effects = False
+        if jobs and not self.machine.is_usable:
+            repair.review(now)  # Preparing a job has flushed the store, and met damage.
         probes, lines = self._effects.probes, self._lines
         turn = Turn(write, endpoint.flush(now), probes[:], lines[:], jobs, received)
         del probes[:], lines[:]

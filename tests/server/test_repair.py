@@ -6,6 +6,7 @@ import pytest
 from attrs import evolve
 from virtual_cluster import VirtualCluster, first_entry, level_of, shown, status
 
+from benchmarks.damaged_store import append
 from distinv.api import calls, query_builders
 from distinv.client.status import store_problems
 from distinv.config import SECOND
@@ -14,6 +15,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.testing.virtual_hosts import Server
+from distinv.wire.batch import OpenCommand, SessionCommand
 
 
 class Shop(VirtualCluster):
@@ -200,6 +202,17 @@ def test_withdrawn_leader_hands_over_without_waiting_for_its_repair():
     shop.followers[shop.followers[0] is victim].crash()
     assert shop.do(calls.ship({"mug": 2})) is None, "the withdrawn server completes the quorum"
     shop.until_repaired(victim)
+
+
+def test_store_that_fails_in_the_flush_for_a_job_is_given_up_in_the_same_turn():
+    shop = Shop()
+    server = shop.followers[0]
+    tamper(server, "DELETE FROM levels")
+    session = append(server.machine, OpenCommand(1, "till"))[0].session
+    append(server.machine, SessionCommand(session, 1, 1, calls.ship({"mug": 1}).encode()))
+    server.engine._jobs.request(b"", lambda result, now: None)
+    server.engine.end_turn(shop.now)
+    assert withdrawn(server)
 
 
 def test_scrub_repeats_and_finds_damage_that_nobody_reads():
