@@ -20,6 +20,7 @@ from distinv.errors import (
     OutcomeUnknown,
     PermissionDenied,
     StoreDamaged,
+    TimedOut,
     Unavailable,
     VersionMismatch,
 )
@@ -73,6 +74,7 @@ class SimClient(Process):
         number.
         """
         timeout_us = Random(f"patience {world.seed}").choice(_TIMEOUTS_US)
+        self._mismatched_at: int | None = None
         self._deadline_us = world.plan.timeout_factor * world.timing.client_deadline_us
         self._timeout_us = timeout_us or self._deadline_us
         self._due = 0
@@ -372,6 +374,8 @@ class SimClient(Process):
         for address in session.probes():
             if world.refuses_connection(address):
                 world.after(400, self._refused, self._incarnation, address)
+        if self.predates_restore and session._router._problems.other_history is not None:
+            self._mismatched_at = now
         for completion in session.take_completions():
             self._on_completion(completion)
         self._due = session.deadline()
@@ -395,7 +399,8 @@ class SimClient(Process):
             return
         if completion.call in self._final:
             self._final.remove(completion.call)
-            if isinstance(completion.error, OutcomeUnknown) and self._has_expired(command):
+            expired = isinstance(completion.error, OutcomeUnknown) and self._has_expired(command)
+            if expired or (isinstance(completion.error, TimedOut) and self._was_held_up):
                 self._final.append(self._submit(FINAL_COMMAND))
                 self.wake(self.world.now + 5)
             elif completion.error is not None and not self._is_excused(completion.error):
@@ -446,6 +451,15 @@ class SimClient(Process):
             self.final_done = not self._final
             if not (error is None or call.rejected or self._is_excused(error)):
                 self.problems.append(f"{self.who}: the final switch failed: {error!r}")
+
+    @property
+    def _was_held_up(self) -> bool:
+        """Whether a history mismatch that has since ended took part of a call's time.
+
+        If a restore lost no command that the client saw, the mismatch ends with log compaction.
+        """
+        at = self._mismatched_at
+        return at is not None and self.now - self._deadline_us < at < self.now
 
     def _is_excused(self, error: Exception) -> bool:
         """Return whether `error` is an expected result of restoring the cluster from a backup.

@@ -65,10 +65,10 @@ class WatchedMachine(StateMachine):
         if how == "diverge":  # Every row still passes its check, as after a nondeterministic bug.
             self._tables._digest_sum += 1
             return True
-        return (
-            not self._is_converting
-            and sqlite3.Connection.execute(self._database, DAMAGES[how]).rowcount > 0
-        )
+        changes = self._database.total_changes
+        if not self._is_converting:
+            sqlite3.Connection.execute(self._database, DAMAGES[how])
+        return self._database.total_changes > changes
 
     def checkpointer(self) -> Callable[[], Position]:
         copy, position = self.snapshot_writer(Path()), self.position
@@ -372,6 +372,11 @@ class SimServer(Process):
                 self._spoiled = machine
                 return True
         return False
+
+    def discard_store(self) -> None:
+        self.crash()
+        self._snapshots.mark_outvoted()
+        self.start()
 
     @property
     def needs_repair(self) -> bool:

@@ -420,9 +420,12 @@ class Simulation:
             client.wind_up()
         if self.plan.switching:
             self.clients[0].switch_finally(self._random)
-        if not world.run_until(world.now + self.plan.timeout_factor * PROGRESS_US, self._finished):
+        timeout_us = self.plan.timeout_factor * PROGRESS_US
+        if not world.run_until(world.now + timeout_us, self._finished) and not (
+            self._break_tie() and world.run_until(world.now + timeout_us, self._finished)
+        ):
             return f"liveness: {self._describe_stall()}"
-        until = world.now + self.plan.timeout_factor * PROGRESS_US
+        until = world.now + timeout_us
         while (damaged := self.budget.damaged) and (damaged.needs_repair or self._behind()):
             if world.now > until:
                 return f"liveness: {damaged.name} has not repaired its store"
@@ -432,6 +435,21 @@ class Simulation:
                 return f"liveness: {client.problems[0]}"
         self._check_end()
         return ""
+
+    def _break_tie(self) -> bool:
+        """Act as the operator if only two current stores exist, and both report that they differ.
+
+        No server can know which of the two is right. Return whether there was such a tie.
+        """
+        behind, wrong = self._behind(), self.budget.damaged
+        current = [each.engine for each in self._quorum if each.engine and each not in behind]
+        if wrong is None or len(current) != 2 or not all(each.node.is_suspect for each in current):
+            return False
+        if len({each.machine.state_digest() for each in current}) == 1:
+            return False
+        self.world.note(wrong.name, "has its store discarded by the operator")
+        wrong.discard_store()
+        return True
 
     def _check_end(self) -> None:
         self.world.history.check_reported_failures()
