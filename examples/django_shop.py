@@ -37,7 +37,6 @@ class InventoryErrors(MiddlewareMixin):
 
 @require_GET
 def product(request: HttpRequest, sku: str) -> JsonResponse:
-    stock.wait(timeout=5)  # Only a worker's first request has to wait.
     return JsonResponse({"name": stock.get_item(sku).name, "available": stock.available(sku)})
 
 

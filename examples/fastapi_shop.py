@@ -31,6 +31,7 @@ def create_app(inventory: InventoryClient | None = None) -> FastAPI:
 
     @app.get("/products/{sku}")
     async def product(sku: str) -> dict[str, str | int]:
+        await stock.wait()  # Returns at once after the first load.
         return {"name": stock.get_item(sku).name, "available": stock.available(sku)}
 
     @app.put("/orders/{order}")

@@ -54,7 +54,7 @@ _LEADER_CHANGES_KEPT = 3
 
 
 class LiveReads(ABC):
-    """Read methods that use the in-memory copy. They raise Unavailable until it is first loaded."""
+    """Read methods that use the in-memory copy."""
 
     @property
     @abstractmethod
@@ -174,6 +174,11 @@ class LiveStock(LiveReads):
         if self._copy is None:
             raise NoServer("The stock has not been loaded from the servers yet.")
         return self._copy
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the first load has finished."""
+        return self._copy is not None
 
     @property
     def is_current(self) -> bool:

@@ -307,7 +307,8 @@ class LiveStock(live.LiveReads):
     """Blocking version of `distinv.LiveStock`, which any thread may read.
 
     It starts on first use in each process, and runs in the client's thread until the client is
-    closed.
+    closed. A read waits for the first load, and raises `Unavailable` if the client's timeout
+    expires first. After the first load, reads never wait.
 
     Args:
         client: Blocking client of the cluster to copy.
@@ -329,7 +330,10 @@ class LiveStock(live.LiveReads):
 
     @property
     def copy(self) -> StockCopy:
-        return self._live().copy
+        running = self._live()
+        if not running.is_loaded:
+            self.wait(timeout=backend_of(self._backend.connection().client).timeout_us / 1e6)
+        return running.copy
 
     @property
     def is_current(self) -> bool:

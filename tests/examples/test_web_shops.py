@@ -36,6 +36,23 @@ async def test_fastapi_shop():
             assert (await web.get("/products/MUG")).json()["available"] == 1
 
 
+@pytest.mark.anyio
+async def test_fastapi_product_page_works_right_after_startup_and_during_an_outage():
+    from fastapi_shop import create_app
+    from httpx import ASGITransport, AsyncClient
+
+    async with MemoryCluster(1) as cluster:
+        async with cluster.client() as office:
+            await office.put_item("MUG", name="Mug")
+            await office.receive({"MUG": 3})
+        app = create_app(cluster.client())
+        web = AsyncClient(transport=ASGITransport(app), base_url="http://localhost")
+        async with app.router.lifespan_context(app), web:
+            assert (await web.get("/products/MUG")).json() == {"name": "Mug", "available": 3}
+            await cluster.crash(await cluster.leader())
+            assert (await web.get("/products/MUG")).json() == {"name": "Mug", "available": 3}
+
+
 def test_django_shop(monkeypatch):
     import django_shop
     from django.test import Client
