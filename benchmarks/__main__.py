@@ -4,10 +4,11 @@
     python -m benchmarks --report results               # an hour; report.md, .json, plots
     python -m benchmarks orders --report results        # only this part; keeps the others
     python -m benchmarks compare --peers etcd floor     # only the comparison with these peers
+    python -m benchmarks workers --baseline ../old      # the goals, and gains over a checkout
 
 By default, the suite runs the parts that make up the report: orders compared with PostgreSQL and
-JetStream, a long run, sizing, updates compared with other peers, failover, scaling, TCP
-compared with UDP, and switching strategies. The other parts run only when named:
+JetStream, worker processes, a long run, sizing, updates compared with other peers, failover, a slow
+disk, scaling, TCP compared with UDP, and switching strategies. The other parts run only when named:
 
     python -m benchmarks updates reads memory           # distinv alone
     python -m benchmarks births --runs 200
@@ -94,6 +95,16 @@ def show(results: dict[str, Any]) -> None:
 # --- Command line -----------------------------------------------------------------------------
 
 
+def checkout(text: str) -> Path:
+    path = Path(text).resolve()
+    for needed in ("distinv/__init__.py", "benchmarks/stores.py", "pyproject.toml"):
+        if not (path / needed).is_file():
+            raise argparse.ArgumentTypeError(
+                f"{text} has no {needed}; expected a checkout of distinv 0.3.0 or later"
+            )
+    return path
+
+
 def make_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m benchmarks", description="Benchmark distinv and comparable systems."
@@ -167,10 +178,16 @@ def make_parser() -> argparse.ArgumentParser:
         metavar="N",
         type=int,
         help="orders in the store (default: 1,000,000; 3,000,000 for long-day; "
-        "30,000 with --quick)",
+        "20,000 for workers; 30,000 with --quick)",
     )
     parser.add_argument(
         "--cache", metavar="DIR", type=Path, help="keep the stores in DIR, to build them only once"
+    )
+    parser.add_argument(
+        "--baseline",
+        metavar="DIR",
+        type=checkout,
+        help="workers, slow-disk: also measure this checkout of distinv 0.3.0 or later",
     )
     parser.add_argument(
         "--release",

@@ -26,11 +26,13 @@ from benchmarks import (
     rolling,
     shared_log,
     sizing,
+    slow_disk,
     switching,
     transports,
     upgrade,
     watching,
     web,
+    workers,
 )
 from benchmarks.curves import CURVES
 
@@ -47,11 +49,13 @@ class Part(Protocol):
 
 REPORT: dict[str, Part] = {
     "orders": orders,
+    "workers": workers,
     "keyed": keyed,
     "long-day": long_day,
     "sizing": sizing,
     "compare": compare,
     "gap": gap,
+    "slow-disk": slow_disk,
     **{curve.name: curve for curve in CURVES},
     "transports": transports,
     "switching": switching,

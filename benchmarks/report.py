@@ -22,12 +22,14 @@ MISSED_GOALS = (
 )
 TITLES = {
     "orders": "Orders compared with PostgreSQL",
+    "workers": "Worker processes compared with PostgreSQL",
     "keyed": "Orders with and without keys, compared with JetStream",
     "long-day": "Orders without a pause",
     "sizing": "Cost of the history",
     "upgrade": "Rolling upgrade",
     "compare": "Updates and reads compared with other systems",
     "gap": "Failover",
+    "slow-disk": "A leader with a slow disk",
     "servers": "Cluster size",
     "lines": "Order size",
     "skus": "Inventory size",
@@ -86,7 +88,9 @@ def markdown(results: dict[str, Any], pictures: Sequence[str]) -> Iterator[str]:
         "says when and where it was measured."
     )
     if table := goals.markdown(results):
-        yield from ("", "## Goals", "", *table, "", MISSED_GOALS)
+        yield from ("", "## Goals", "", *table)
+        if any(goals.MISSED in line for line in table):
+            yield from ("", MISSED_GOALS)
     if "orders" in results:
         yield from ("", "## Summary: distinv and PostgreSQL", "", *orders.markdown(results))
     if measured := list(ratios.measured(results)):

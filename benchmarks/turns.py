@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias, TypeVar
 
 import anyio
 from attrs import asdict, frozen
@@ -46,7 +46,17 @@ class Loop:
 Loops: TypeAlias = Mapping[int, Loop]
 """Measurements by round number."""
 
-AnySystem = TypeVar("AnySystem", bound=System)
+
+class Participant(Protocol):
+    """The part of a `System` that is needed to schedule its turns."""
+
+    @property
+    def name(self) -> str: ...
+
+    def missing(self) -> str: ...
+
+
+AnySystem = TypeVar("AnySystem", bound=Participant)
 
 
 async def in_turns(

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from benchmarks import gap, goals, ratios, report
+from benchmarks import gap, goals, ratios, report, workers
 from benchmarks.__main__ import main, read_options
 from benchmarks.gap import Kill
 from benchmarks.parts import PARTS
@@ -99,22 +99,39 @@ def test_rerun_replaces_only_the_parts_that_succeeded(
     assert "(`lines`)\n\nMeasured on 2026-02-02 at commit def5678" in page
 
 
+def worker_results(rates: dict[str, list[int]], orders: int = workers.ORDERS) -> dict[str, Any]:
+    """Return results in which every workload has these rates, by system and round."""
+    rounds = {
+        name: [
+            {what: {"per_s": rate, "p50_ms": 1, "p99_ms": 1 / rate} for what in goals.GOALS}
+            for rate in by_round
+        ]
+        for name, by_round in rates.items()
+    }
+    absent = {} if workers.TUNED in rates else {workers.TUNED: "not installed"}
+    rows = workers.summarize(rounds)
+    return {"workers": {"history": orders, "baseline": "0.3.0", "absent": absent, "rows": rows}}
+
+
 @pytest.mark.parametrize(
-    ("orders", "ratio", "verdicts"),
-    [
-        (1_000_000, 3, ["met", "**missed**"]),
-        (1_000_000, 1.5, ["**missed**", "met"]),
-        (999_999, 3, ["too few orders"] * 2),
-    ],
+    ("orders", "verdicts"),
+    [(20_000, ["met", "met", "**missed**"] * 2), (19_999, ["too few orders"] * 6)],
 )
-def test_goals_are_judged_only_at_full_size(orders: int, ratio: float, verdicts: list[str]) -> None:
-    rows = [
-        {"what": "64 callers", "peer": "postgresql", "times_per_s": figures(ratio)},
-        {"what": "1 caller", "peer": "postgresql", "times_p50": figures(ratio)},
-    ]
-    _, _, *lines = goals.markdown({"orders": {"history": orders, "rows": rows}})
+def test_goals_are_judged_only_at_full_size(orders: int, verdicts: list[str]) -> None:
+    _, _, *lines = goals.markdown(worker_results({"distinv": [70], workers.TUNED: [100]}, orders))
     assert [line.split("|")[-2].strip() for line in lines] == verdicts
+
+
+def test_goals_need_the_comparison_with_postgresql() -> None:
     assert goals.markdown(sample_results()) == []
+    assert goals.markdown(worker_results({"distinv": [70]})) == []
+
+
+def test_goals_show_the_gain_over_the_baseline_per_round() -> None:
+    rates = {"distinv": [10, 40, 80], workers.TUNED: [20, 80, 160], "baseline": [5, 40, 20]}
+    head, _, first, *_ = goals.markdown(worker_results(rates))
+    assert head.endswith("| Rate / distinv 0.3.0 | p99 / distinv 0.3.0 |")
+    assert first.endswith("| **missed** | 2.00 (1.00-4.00) | 0.50 (0.25-1.00) |")
 
 
 def test_report_without_matplotlib_says_how_to_install_it(
@@ -174,6 +191,7 @@ def test_gap_timeline_groups_responses_into_buckets() -> None:
     [
         (["speed"], "unknown part 'speed'; choose from: orders"),
         (["compare", "--peers", "mongodb"], "unknown peer 'mongodb'; choose from: distinv"),
+        (["workers", "--baseline", "nowhere"], "expected a checkout of distinv"),
         (["gap", "--backend", "trio"], "the peers' clients require asyncio"),
     ],
 )

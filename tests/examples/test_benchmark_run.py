@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -144,7 +145,26 @@ def test_long_day_reports_every_stretch_and_the_maintenance(run: Run) -> None:
     assert list(found["long_day"]["maintenance"]) == ["backup", "verify", "restore"]
     assert all(cost["peak_mb"] > 10 for cost in found["long_day"]["maintenance"].values())
     long_day.show(found)
-    assert "300 orders without a pause" in goals.markdown(found)[2]
+
+
+@pytest.mark.sweep
+def test_workers_benchmark_measures_every_goal_and_a_baseline() -> None:
+    """Call `measure` directly, because `main` fails if PostgreSQL is not installed."""
+    small = ["--rounds", "1", "--seconds", "0.5", "--orders", "100"]
+    options = benchmarks.read_options(["workers", "--baseline", str(ROOT), *small])
+    found = anyio.run(benchmarks.measure, options)
+    assert found["failed"] == {}
+    assert all("not installed" in reason for reason in found["workers"]["absent"].values())
+    measured = {(row["what"], row["peer"]) for row in found["workers"]["rows"]}
+    assert measured > {(what, peer) for what in goals.GOALS for peer in ("distinv", "baseline")}
+
+
+@pytest.mark.sweep
+@pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
+def test_cluster_keeps_selling_when_the_leader_has_a_slow_disk(run: Run) -> None:
+    (found,) = run("slow-disk", "--seconds", "1")["slow_disk"]["rounds"]["distinv"]
+    assert found["slow_syncs"] > 0
+    assert (found["failed"], found["wrong_units"]) == (0, 0)
 
 
 @pytest.mark.sweep
