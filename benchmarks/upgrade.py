@@ -1,8 +1,8 @@
 """Upgrades a cluster from an earlier release under load, one server at a time.
 
 The servers start on the earlier release, with a store in its format. After the last upgrade, the
-cluster switches protocols and migrates the ledger. Meanwhile, the leader is killed with SIGKILL and
-restarted. The load continues until every server has finished the migration.
+cluster switches protocols, migrates the ledger and adds checksums. Meanwhile, the leader is killed
+with SIGKILL and restarted. The load continues until every server has finished the migration.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from time import perf_counter
 from typing import Any
 
 import anyio
-from attrs import define, field
+from attrs import define, field, frozen
 
 from benchmarks import maintenance
 from benchmarks.figures import quantile
@@ -129,8 +129,22 @@ async def extract(release: str, target: Path) -> None:
         archive.extractall(target)
 
 
-def progress(server: ServerProcess) -> tuple[int, int]:
-    """Return the protocol of a server's store, and how many old ledger rows are left to migrate."""
+@frozen
+class Progress:
+    """The state of the migration in one server's store."""
+
+    protocol: int
+    rows_left: int
+    """Number of ledger rows in the old format."""
+    tables_left: int
+    """Number of tables in which some rows lack a checksum."""
+
+    @property
+    def is_done(self) -> bool:
+        return not (self.rows_left or self.tables_left)
+
+
+def progress(server: ServerProcess) -> Progress:
     try:
         with closing(open_reader(str(server.data_dir / STORE_FILE))) as store:
             state = read_state(store)
@@ -138,22 +152,27 @@ def progress(server: ServerProcess) -> tuple[int, int]:
     except sqlite3.Error as error:
         raise ServerFailed(f"cannot read the store of {server.name}: {error}") from error
     last = state.seq if state.indexed_after is None else state.indexed_after
-    return state.protocol, 0 if oldest is None else max(0, last - oldest + 1)
+    return Progress(
+        state.protocol,
+        rows_left=0 if oldest is None else max(0, last - oldest + 1),
+        tables_left=sum(not each.complete for each in (state.summaries or {}).values()),
+    )
 
 
 async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
     """Take the cluster through all phases, and return what happened."""
     await anyio.sleep(2 * QUIET_S)
-    before, _ = progress(servers.servers[0])
+    before = progress(servers.servers[0]).protocol
     load.phase = "restarts"
     for server in servers.servers:
         await server.stop(TIMEOUT_S)
         Path(f"{server.data_dir}.release").unlink()
         await server.start(TIMEOUT_S)
-        await wait_following(servers, server)
+        if server is not servers.servers[-1]:  # A short migration could end during this wait.
+            await wait_following(servers, server)
     load.phase = "switch"
     await wait_until(
-        lambda: all(progress(each)[0] == NEWEST_PROTOCOL for each in servers.servers),
+        lambda: all(progress(each).protocol == NEWEST_PROTOCOL for each in servers.servers),
         TIMEOUT_S,
         "the cluster did not switch to the newest protocol",
     )
@@ -161,15 +180,15 @@ async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
     leader = await leader_of(servers, load.inventory)
     load.phase = "leader killed"
     await leader.kill()
-    _, left = progress(leader)
-    if not left:
+    killed = progress(leader)
+    if killed.is_done:
         load.failed.append("the migration ended before the kill; use more --orders")
     await leader.start(TIMEOUT_S)
     await wait_following(servers, leader)
     load.phase = "migration"
     await load.replay()
     with anyio.move_on_after(MIGRATION_TIMEOUT_S) as waiting:
-        while any(progress(each)[1] for each in servers.servers):
+        while not all(progress(each).is_done for each in servers.servers):
             for server in servers.servers:
                 server.check()
             await anyio.sleep(QUIET_S)
@@ -178,7 +197,12 @@ async def upgrade(servers: ServerProcesses, load: Load) -> dict[str, Any]:
     migration_s = round(perf_counter() - began)
     load.phase = "migrated"
     await load.replay()
-    return {"protocols": [before, progress(leader)[0]], "left": left, "migration_s": migration_s}
+    return {
+        "protocols": [before, progress(leader).protocol],
+        "left": killed.rows_left,
+        "tables_left": killed.tables_left,
+        "migration_s": migration_s,
+    }
 
 
 async def measure(options: argparse.Namespace) -> dict[str, Any]:
@@ -241,7 +265,8 @@ def show(found: dict[str, Any]) -> None:
         f"{CALLERS} callers.\n"
         f"Protocol: {data['protocols'][0]} before, {data['protocols'][1]} after. "
         f"Live keys: {data['keys'][0]:,} before, {data['keys'][1]:,} after.\n"
-        f"The leader was killed with {data['left']:,} ledger rows left to migrate. "
+        f"The leader was killed with {data['left']:,} ledger rows left to migrate, and "
+        f"{data['tables_left']} tables without complete checksums.\n"
         f"The migration took {data['migration_s']:,} s.\n"
         f"{data['replayed']:,} earlier orders were sent again. Failed calls and checks: "
         f"{data['failed_count']}.\n"
