@@ -201,7 +201,7 @@ class Timing:
     This reveals a problem before the next sale fails. Only servers with observers (such as metrics)
     run the check.
     """
-    store_flush_us: int = 200 * MILLISECOND
+    store_flush_us: int = 1 * SECOND
     """Maximum time from the first entry of a store transaction to its commit."""
     compare_us: int = 1 * SECOND
     """Interval at which servers compare their states. It must be the same on all servers."""
@@ -412,9 +412,9 @@ class Limits(SharedLimits):
     """
     store_flush_rows: int = 3_000
     """The store commits its transaction once this many distinct rows have changed. The commit
-    blocks the server for a few milliseconds.
+    blocks the server for a few milliseconds. Ledger rows that are already compressed count less.
     """
-    store_ahead_rows: int = 500
+    store_ahead_rows: int = 256
     """Number of ledger rows that the store writes at a time while a transaction is still open.
 
     Ledger rows can be written before the commit because they never change.
@@ -429,7 +429,7 @@ class Limits(SharedLimits):
     Each write covers one of 256 shards, so up to 256 times this many rows are indexed only in
     memory. Each index entry takes 12 bytes.
     """
-    store_flush_entries: int = 1_000
+    store_flush_entries: int = 10_000
     """Maximum number of entries applied in one transaction. Entries lost in a crash are applied
     again.
     """

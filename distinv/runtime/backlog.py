@@ -1,6 +1,6 @@
 """Committed entries that are not yet in the store file, for tools that read a data directory.
 
-A running server flushes these entries almost immediately. If the server hangs or was killed, they
+A running server flushes these entries within a second. If the server hangs or was killed, they
 are read from its journal and applied to a copy of the store.
 """
 
@@ -22,8 +22,8 @@ from distinv.runtime.restore import read_with
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.tail import Tail, read_tail
 
-_FLUSH_WAIT_S = 1.0
-"""Time to wait for the server to flush: five times the default `store_flush_us`."""
+_FLUSH_WAIT_S = 2.0
+"""Time to wait for the server to flush: twice the default `store_flush_us`."""
 _POLL_S = 0.02
 
 

@@ -22,7 +22,8 @@ from distinv.entry import NO_BALLOT, EntryKind, Position, Voter, VoterSet
 from distinv.errors import InsufficientStock, InvalidRequest, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import OLDEST_READ, TABLES_VERSION
-from distinv.wire.versions import SCHEMA_VERSION
+from distinv.wire.batch import ClusterSettings
+from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_VERSION
 
 
 def busy_log(machine: StateMachine, flush_every: int) -> Log:
@@ -473,6 +474,17 @@ def test_flush_threshold_counts_rows_rather_than_commands(tmp_path: Path, ahead:
     log.machine.flush()
     assert not log.machine.flush_due
     log.machine.close()
+
+
+def test_flush_threshold_counts_eight_compressed_ledger_rows_as_one() -> None:
+    log = Log(limits=Limits(store_flush_rows=20, store_ahead_rows=8, ledger_block_rows=4))
+    log.append(ClusterSettings(NEWEST_PROTOCOL))
+    session = log.open()
+    log.send(session, 1, calls.put_item("A"))
+    log.machine.flush()
+    while not log.machine.flush_due:
+        log.send(session, log.machine.seq + 1, calls.receive({"A": 1}))
+    assert 80 < log.machine.seq < 160
 
 
 def test_flush_threshold_counts_items_and_reservations(tmp_path: Path) -> None:

@@ -90,6 +90,8 @@ _DROPPED_KEYS_MAX = 1_000
 _REMOVAL = -1
 """The stamp of an entry's removal of archived history, which can be rejected like a command."""
 _POSTPONE_US = 3_600 * SECOND
+_COMPRESSED_ROWS = 8
+"""This many ledger rows in written blocks prolong a commit less than one unwritten row does."""
 
 
 class EntryApplier:
@@ -107,8 +109,8 @@ class EntryApplier:
         This can be true without an open transaction, because a transaction begins only with the
         first database write.
         """
-        self._written_ahead = 0
-        """Number of rows already written in the open transaction."""
+        self._written_ahead = 0.0
+        """Cost of committing the rows that are already written, measured in unwritten rows."""
         self._unflushed: list[tuple[Entry, tuple[int, ...]]] = []
         """The arguments with which `_apply` was called since the last flush."""
         self._new_keys: dict[int, dict[str, bytes]] = {}
@@ -245,12 +247,12 @@ class EntryApplier:
             self._apply_voters(entry)
         if self._database.in_transaction:
             self._tables.end_reads()
-        rows = len(self._tables.ledger.new)
+        ledger = self._tables.ledger
         # During a checkpoint, writing ahead of the flush would keep a transaction open, and stop
         # SQLite from resetting the write-ahead log.
-        if rows >= self.limits.store_ahead_rows and not self._connection.is_checkpointing:
+        if len(ledger.new) >= ledger.ahead_rows and not self._connection.is_checkpointing:
+            self._written_ahead += len(ledger.new) / (_COMPRESSED_ROWS if ledger.index else 1)
             self._tables.write_ledger()
-            self._written_ahead += rows
         self.position = entry.position
         return applied
 

@@ -138,6 +138,11 @@ class LedgerWriter:
         """
         self._tail_bytes = 0
 
+    @property
+    def odd_rows(self) -> int:
+        """Number of rows in the tail that do not fill a block."""
+        return self._block_rows and self._tail_rows % self._block_rows
+
     def append(self, rows: list[Row]) -> None:
         self._tail_rows += len(rows)
         self._tail_bytes += sum([len(row[3]) for row in rows])

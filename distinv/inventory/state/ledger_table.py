@@ -72,6 +72,7 @@ class LedgerTable:
         "_reversed",
         "_writer",
         "_written",
+        "ahead_rows",
         "digest",
         "horizon",
         "index",
@@ -93,6 +94,8 @@ class LedgerTable:
         self.digest, self.last_row = state.history_digest, state.last_row
         """The fields of the state row, as of the last write."""
         self.new: list[Line] = []
+        self.ahead_rows = limits.store_ahead_rows
+        """Number of new rows worth writing before the commit. With the tail, they fill blocks."""
         self._new_expiries = False
         """Whether `new` contains any expiry rows."""
         self._written: list[Line] = []
@@ -303,6 +306,7 @@ class LedgerTable:
             commands = [line for line in self.new if not line[1]]
             self._new_expiries = False
         self._writer.append(list(map(_COMMAND, commands)))
+        self.ahead_rows = max(1, self._limits.store_ahead_rows - self._writer.odd_rows)
         if self.index is not None and commands:
             seq, _, time_us, _, _ = commands[-1]
             expired_us = expiry_cutoff(time_us, self._limits)
