@@ -12,7 +12,7 @@ from attrs import asdict, frozen
 from distinv._util.field_types import NUMBER_MAX
 from distinv.core.follower import Follower
 from distinv.entry import NO_BALLOT
-from distinv.inventory.protocol.commands import decode_command_untrusted, kind_of
+from distinv.inventory.protocol.commands import decode_command, kind_of
 from distinv.inventory.protocol.outcomes import Accepted, Cancelled, TextRejection, decode_outcome
 from distinv.runtime.observers import CommandAnswered, LeaderElected, Progress, Synced, Tick
 from distinv.server.engine import Engine
@@ -77,7 +77,7 @@ class Measurements:
         else:
             outcome = "replayed" if decided.replayed else "accepted"
         # The command passed the same decoding when it was accepted, and is usually still cached.
-        kind = kind_of(decode_command_untrusted(request.command).operations)
+        kind = kind_of(decode_command(request.command).operations)
         index, now = engine.machine.position.index, self._clock_us()
         self._events.append(
             CommandAnswered(kind, outcome, decided.seq, index, taken_us, now, request.trace)

@@ -18,6 +18,7 @@ from __future__ import annotations
 from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
+from distinv.core.node import Node
 from distinv.entry import Entry, SnapshotHead
 from distinv.server.client_handler import ClientHandler
 from distinv.server.cluster_settings import follow_limits
@@ -53,6 +54,8 @@ class Applier:
         self._maintenance = maintenance
         self._watchers = watchers
         self.machine = machine
+        self._is_validated = isinstance(context.node, Node)
+        """Whether only leaders write the log. Other programs can write to a shared log."""
         self.comparison = Comparison()
         self.alone_with: int | None = None
         """Number of other servers if none of them can apply the log, and otherwise None."""
@@ -121,7 +124,10 @@ class Applier:
         settings, chosen = machine.cluster_settings, machine.chosen_limits
         earlier_us, rejections = machine.time_us, machine.damage_rejections
         applied = machine.apply(
-            entry, build_results=pending, reject_damaged=self._is_only_copy(entry)
+            entry,
+            build_results=pending,
+            reject_damaged=self._is_only_copy(entry),
+            validated=self._is_validated,
         )
         if machine.cluster_settings is not settings or machine.chosen_limits is not chosen:
             follow_limits(context, machine)

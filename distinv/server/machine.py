@@ -69,12 +69,18 @@ class Machine(Protocol):
         ...
 
     def apply(
-        self, entry: Entry, *, build_results: bool = True, reject_damaged: bool = False
+        self,
+        entry: Entry,
+        *,
+        build_results: bool = True,
+        reject_damaged: bool = False,
+        validated: bool = False,
     ) -> Sequence[CommandResult]:
         """Apply an entry. If `build_results` is false, each `result` may be empty.
 
         With `reject_damaged`, a command that needs damaged rows is rejected, and counted in
         `damage_rejections`. Otherwise it raises StoreDamaged and makes the machine unusable.
+        `validated` means that a leader has checked every command. It never affects the results.
         """
         ...
 

@@ -45,6 +45,7 @@ class Since:
     SWITCHES = 3
     UNIQUE_SESSIONS = 3
     UNITS = 3  # The rules for changing an item's unit.
+    LEADER_VALIDATES = 4  # Servers rely on the leader's validation of each command.
     LIMIT_CHANGES = 4
     REJECTIONS_DISCARDABLE = 4  # A cluster with only sessions and rejections may dissolve.
     ROW_CHECKSUMS = 4

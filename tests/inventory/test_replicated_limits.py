@@ -13,11 +13,13 @@ from distinv.api import calls
 from distinv.config import Limits, SharedLimits
 from distinv.errors import ConfigError, TooManyKeys, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.protocol.commands import PutItem
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
-from distinv.wire.batch import ClusterSettings, LimitChange, SessionCommand
+from distinv.wire.batch import ClusterSettings, LimitChange, LogCommand, SessionCommand
 from distinv.wire.shared_limits import Limit, encode_limits, named_limits
 
 FEW = Limits(keys_max=1, session_window=2, sessions_max=2)
+SHORT_SKUS = encode_limits(Limits(sku_chars=4))
 MANY = Limits(levels_cached=7)
 
 
@@ -45,6 +47,34 @@ def test_differently_configured_servers_reach_the_same_state() -> None:
     assert (other.limits, log.machine.limits) == (Limits(), MANY), (
         "other limits stay local to each server"
     )
+
+
+@pytest.mark.parametrize("change", [LimitChange(SHORT_SKUS), ClusterSettings(4, SHORT_SKUS)])
+def test_validated_command_obeys_limits_lowered_earlier_in_its_entry(change: LogCommand) -> None:
+    log, follower = Log(), StateMachine()
+    log.append(ClusterSettings(4))
+    session = log.open()
+    log.replay(follower)
+    first, second = [SessionCommand(session, at, 0, keyed(f"item {at}")) for at in (1, 2)]
+    expected = log.append(first, change, second)
+    assert [type(outcome(each)) for each in expected] == [Accepted, TextRejection]
+    assert follower.apply(log.entries[-1], validated=True) == expected
+    assert follower.state_digest() == log.machine.state_digest()
+
+
+@pytest.mark.parametrize(
+    ("protocol", "validated", "checks"), [(4, True, 0), (4, False, 1), (3, True, 1)]
+)
+def test_validation_is_skipped_only_after_a_leader_of_protocol_4(
+    monkeypatch: pytest.MonkeyPatch, protocol: int, validated: bool, checks: int
+) -> None:
+    log, follower, checked = Log(), StateMachine(), []
+    log.append(ClusterSettings(protocol))
+    log.send(log.open(), 1, keyed("A"))
+    monkeypatch.setattr(PutItem, "check", lambda operation, limits: checked.append(operation))
+    for entry in log.entries:
+        follower.apply(entry, validated=validated)
+    assert (len(checked), follower.state_digest()) == (checks, log.machine.state_digest())
 
 
 def test_lower_limits_apply_from_their_log_position() -> None:

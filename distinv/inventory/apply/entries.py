@@ -9,13 +9,18 @@ written in the same transaction, so any changes lost in a crash are applied agai
 Damage can interrupt a command or a write at any point, and SQLite then refuses to commit. The
 machine therefore recovers as it would from a crash: it reloads the committed state, and applies the
 entries since the last flush again (`_recover`).
+
+Invariant: skipping a command's validation never changes its outcome. Validation depends only on the
+command and the shared limits, and a leader validates with the default limits before it appends. So
+validation is skipped only if the caller vouches for the leader, the default limits are in force at
+that very command, and the protocol rules out a leader of an earlier release.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from typing import Self
+from typing import NoReturn, Self
 
 import msgspec
 
@@ -31,11 +36,16 @@ from distinv.inventory.database.damage import is_damage
 from distinv.inventory.database.schema import MEMORY, follow_protocol
 from distinv.inventory.database.scrub import OutdatedRows, Scrub, check_on_opening, convert_rows
 from distinv.inventory.database.snapshot import load_snapshot
-from distinv.inventory.protocol.commands import decode_command_untrusted, is_from_later_release
+from distinv.inventory.protocol.commands import (
+    Command,
+    check_command,
+    decode_command,
+    decode_command_untrusted,
+    is_from_later_release,
+)
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     Cancelled,
-    Executed,
     Recorded,
     Trimmed,
     encode_within,
@@ -54,6 +64,7 @@ from distinv.wire.batch import (
     ClusterSettings,
     KeyDrop,
     LimitChange,
+    LogCommand,
     OpenCommand,
     PluginSwitch,
     Revocation,
@@ -140,12 +151,9 @@ class EntryApplier:
         limits = self._configured
         if state.protocol >= Since.CLUSTER_SETTINGS:
             limits = with_shared_limits(limits, state.limits)
-        self.limits = LIMITS if limits == LIMITS else limits
-        """The current limits. `ClusterSettings` entries in the log override the shared limits.
-
-        If all limits have their default values, this is the `LIMITS` object itself, which lets the
-        decode cache use a fast identity check.
-        """
+        self.limits = limits
+        """The current limits. `ClusterSettings` entries in the log override the shared limits."""
+        self._validates_like_leader = state.protocol >= Since.LEADER_VALIDATES and not state.limits
         self.position = state.position
         self._voters = (state.voters_index, state.voters_ballot, state.voters)
         self._tables = Tables(database, limits, state)
@@ -202,12 +210,18 @@ class EntryApplier:
     # --- applying the log ---------------------------------------------------------------------
 
     def apply(
-        self, entry: Entry, *, build_results: bool = True, reject_damaged: bool = False
+        self,
+        entry: Entry,
+        *,
+        build_results: bool = True,
+        reject_damaged: bool = False,
+        validated: bool = False,
     ) -> list[Applied]:
         """Apply the next log entry.
 
         Pass `build_results=False` if no client is waiting. This skips building the full outcomes,
-        which `result` can still return later.
+        which `result` can still return later. Pass `validated=True` if every command of the entry
+        has passed `decode_command_untrusted` with the default limits.
 
         A command that needs damaged rows raises StoreDamaged, and makes the machine unusable. With
         `reject_damaged`, the command is rejected instead. That outcome does not follow from the
@@ -222,7 +236,7 @@ class EntryApplier:
         rejected: tuple[int, ...] = ()
         while True:
             try:
-                applied = self._apply(entry, rejected, build_results)
+                applied = self._apply(entry, rejected, build_results, validated)
                 break
             except BaseException as error:
                 stamp = self._executing
@@ -236,13 +250,15 @@ class EntryApplier:
         self.damage_rejections += len(rejected)
         return applied
 
-    def _apply(self, entry: Entry, rejected: tuple[int, ...], build_results: bool) -> list[Applied]:
+    def _apply(
+        self, entry: Entry, rejected: tuple[int, ...], build_results: bool, validated: bool = False
+    ) -> list[Applied]:
         """Apply an entry, and reject the commands with the given stamps as damaged."""
         self._changed, self._executing, self._rejected = True, None, rejected
         self._pass_time(entry)
         applied: list[Applied] = []
         if entry.kind == EntryKind.COMMANDS:
-            self._apply_commands(entry, applied, build_results)
+            applied = self._apply_commands(entry, build_results, validated)
         elif entry.kind == EntryKind.VOTERS:
             self._apply_voters(entry)
         if self._database.in_transaction:
@@ -289,7 +305,7 @@ class EntryApplier:
         self._executing = stamp = _REMOVAL - reservation
         return _POSTPONE_US if stamp in self._rejected else 0
 
-    def _apply_commands(self, entry: Entry, applied: list[Applied], build_results: bool) -> None:
+    def _apply_commands(self, entry: Entry, build_results: bool, validated: bool) -> list[Applied]:
         try:
             commands = decode_batch(entry.payload)
         except msgspec.ValidationError:
@@ -297,33 +313,41 @@ class EntryApplier:
             # it must not be skipped.
             raise _upgrade_needed(entry.index) from None
         except (msgspec.MsgspecError, ValueError, RecursionError):
-            return  # Every server skips a malformed batch in the same way.
-        self._keys.screen(
-            [each.command for each in commands if type(each) is SessionCommand and each.command]
-        )
-        if (index := self._tables.ledger.index) is not None:
-            index.keys.new = self._new_keys.setdefault(entry.index, index.keys.new).copy()
-        for stamp, command in enumerate(commands, session_id(entry.index, 0)):
-            if isinstance(command, SessionCommand):
+            return []  # Every server skips a malformed batch in the same way.
+        decoded, keys = _decode_all(commands)
+        if keys:
+            self._keys.screen(keys, entry.index, self._new_keys)
+        applied: list[Applied] = []
+        stamp = session_id(entry.index, 0)
+        for command, body in decoded:
+            if type(command) is SessionCommand:
                 self._executing = stamp
-                applied.append(self._apply_session_command(command, stamp, build_results))
+                applied.append(
+                    self._apply_session_command(command, body, stamp, build_results, validated)
+                )
                 self._executing = None
-            elif isinstance(command, ClusterSettings):
-                self._apply_settings(command, entry.index)
-            elif isinstance(command, Revocation):
-                self._revoke(command)
-            elif isinstance(command, KeyDrop):
-                if command.fingerprint not in self.dropped_keys:
-                    dropped = (*self.dropped_keys, command.fingerprint)
-                    self.dropped_keys = dropped[-_DROPPED_KEYS_MAX:]
-            elif isinstance(command, PluginSwitch):
-                self.plugins = self.plugins.after(command)
-            elif isinstance(command, LimitChange):
-                chosen = {each.number: each for each in (*self.chosen_limits, *command.limits)}
-                self.chosen_limits = tuple(chosen.values())
-                self._apply_settings(self.cluster_settings, entry.index)
-            else:
+            elif isinstance(command, OpenCommand | CloseSession):
                 applied.append(self._open_or_close(command, entry, stamp))
+            else:
+                self._administer(command, entry.index)
+            stamp += 1
+        return applied
+
+    def _administer(self, command: LogCommand, index: int) -> None:
+        if isinstance(command, ClusterSettings):
+            self._apply_settings(command, index)
+        elif isinstance(command, Revocation):
+            self._revoke(command)
+        elif isinstance(command, KeyDrop):
+            if command.fingerprint not in self.dropped_keys:
+                self.dropped_keys = (*self.dropped_keys, command.fingerprint)[-_DROPPED_KEYS_MAX:]
+        elif isinstance(command, PluginSwitch):
+            self.plugins = self.plugins.after(command)
+        else:
+            assert isinstance(command, LimitChange)
+            chosen = {each.number: each for each in (*self.chosen_limits, *command.limits)}
+            self.chosen_limits = tuple(chosen.values())
+            self._apply_settings(self.cluster_settings, index)
 
     @property
     def horizon(self) -> Horizon:
@@ -431,7 +455,12 @@ class EntryApplier:
         return Applied(command.session, 0, 0, b"", "closed")
 
     def _apply_session_command(
-        self, command: SessionCommand, stamp: int, build_results: bool
+        self,
+        command: SessionCommand,
+        body: Command | None,
+        stamp: int,
+        build_results: bool,
+        validated: bool,
     ) -> Applied:
         number, sessions = command.number, self._sessions
         time_us = self._execution.time_us
@@ -441,8 +470,10 @@ class EntryApplier:
         outcome: Recorded
         if stamp in self._rejected:
             outcome = self._execution.reject(Reason.STORE_DAMAGED, ())
+        elif body is not None and validated and self._validates_like_leader:
+            outcome = self._execution.execute(body, session.name)
         elif command.command:
-            outcome = self._apply_command(command.command, session.name)
+            outcome = self._validate_and_execute(command.command, body, session.name)
         else:
             outcome = Cancelled(time_us)
         most = self.limits.session_results_bytes
@@ -468,9 +499,11 @@ class EntryApplier:
         result = (build_results and self._reader.outcome(session, number)) or b""
         return Applied(session, number, 0, result, "result" if result else "dropped")
 
-    def _apply_command(self, data: bytes, actor: str) -> Executed:
+    def _validate_and_execute(self, data: bytes, command: Command | None, actor: str) -> Recorded:
         try:
-            command = decode_command_untrusted(data, self.limits)
+            if command is None or len(data) > self.limits.batch_bytes:
+                command = decode_command_untrusted(data, self.limits)  # This raises the reason.
+            check_command(command, self.limits)
         except InvalidRequest as error:
             if not isinstance(error, TooManyLines) and is_from_later_release(data):
                 raise _upgrade_needed(self.position.index + 1) from None
@@ -513,18 +546,24 @@ class EntryApplier:
     @contextmanager
     def _reading(self, *, may_write: bool = True) -> Iterator[None]:
         """Guard a read. If it meets damage, raise StoreDamaged but keep the machine usable."""
-        self._connection.check_usable()
-        if self.damage:
-            self.flush()  # Recovery is cheap if there is nothing to apply again.
+        self._begin_read()
         try:
             yield
         except BaseException as error:
-            if may_write or type(error) is not StoreDamaged:
-                self._recover(error)
-            else:  # The cache may hold the only intact copy of a row that an unflushed entry needs.
-                self._database.note_damage(error)
-            advice = "keep the store's files, and run `distinv salvage` or restore a backup"
-            raise StoreDamaged(f"{error}; {advice}") from error
+            self._fail_read(error, may_write=may_write)
+
+    def _begin_read(self) -> None:
+        self._connection.check_usable()
+        if self._database.damage:
+            self.flush()  # Recovery is cheap if there is nothing to apply again.
+
+    def _fail_read(self, error: BaseException, *, may_write: bool = True) -> NoReturn:
+        if may_write or type(error) is not StoreDamaged:
+            self._recover(error)
+        else:  # The cache may hold the only intact copy of a row that an unflushed entry needs.
+            self._database.note_damage(error)
+        advice = "keep the store's files, and run `distinv salvage` or restore a backup"
+        raise StoreDamaged(f"{error}; {advice}") from error
 
     def _recover(self, error: BaseException) -> None:
         """Return to the state after the last entry. Raise any error other than damage again."""
@@ -625,6 +664,22 @@ class EntryApplier:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
             self._marked_protocol = state.protocol
         write_state(self._database, state)
+
+
+def _decode_all(
+    commands: tuple[LogCommand, ...],
+) -> tuple[list[tuple[LogCommand, Command | None]], list[str]]:
+    """Return each log command with its decoded client command, if any, and all their keys."""
+    decoded, keys = [], []
+    for each in commands:
+        try:
+            body = decode_command(each.command) if type(each) is SessionCommand else None
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            body = None
+        decoded.append((each, body))
+        if body is not None and body.key:
+            keys.append(body.key)
+    return decoded, keys
 
 
 def _upgrade_needed(index: int) -> UpgradeNeeded:

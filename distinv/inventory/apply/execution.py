@@ -37,8 +37,7 @@ from distinv.wire.versions import Since
 require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inventory/apply/")
 
 _encode = msgspec.msgpack.Encoder().encode
-_KEY_EFFECT = (Kind.KEY, NO_METADATA, (), None, None)
-"""The fields of the `history.Effect` that records a key, except for its subject."""
+_KEY = Kind.KEY
 _FEW_LINES = 100
 """A command with at most this many lines is small enough to skip the size checks."""
 
@@ -149,14 +148,15 @@ class Execution:
         transaction = Transaction(
             self._tables,
             limits,
-            max(self.seq, self.skipped_to) + 1,
+            (self.seq if self.seq > self.skipped_to else self.skipped_to) + 1,
             self.time_us,
             actor,
             undoable,
             self.protocol,
         )
         try:
-            for transaction.at, operation in enumerate(command.operations):
+            for operation in command.operations:
+                transaction.at += 1
                 if transaction.weight > 4 * limits.lines_per_command:
                     raise OperationRejected(Reason.TOO_MUCH_WORK)
                 APPLY[type(operation)](transaction, operation)
@@ -174,7 +174,7 @@ class Execution:
         if thresholds.crossed:
             self._add_signals(transaction)
         if key:
-            transaction.effects.append((*_KEY_EFFECT, KeyUse(key, payload)))
+            transaction.effects.append((_KEY, NO_METADATA, (), None, None, KeyUse(key, payload)))
             self._keys.put(key, self.seq, self.time_us, payload)
         self._tables.ledger.add(self.seq, self.time_us, actor, transaction.effects)
         if last and self.protocol >= Since.SIGNALS_AT_ONCE:
@@ -214,11 +214,13 @@ class Execution:
                 )
                 raise StoreDamaged(message)
             return replayed_outcome(record)
-        locations = transaction.locations
+        locations, levels = transaction.locations, {}
+        for cell, _, _, _ in transaction.shifts:
+            levels[cell] = cell.row()
         whole = Accepted(
             accepted.seq,
             accepted.time_us,
-            tuple([cell.row() for cell in {shift[0]: None for shift in transaction.shifts}]),
+            tuple(levels.values()),
             tuple([cell.row() for cell in transaction.items]) if transaction.items else (),
             (*transaction.reopened, *[cell.row() for cell in locations]) if locations else (),
         )

@@ -191,11 +191,14 @@ class StateMachine(EntryApplier):
             query = decode_query_untrusted(data, self.limits)
         except InvalidRequest as error:
             return encode_query_result(Failure(self.seq, error.code, str(error)))
-        with self._reading():
+        self._begin_read()  # Entering `_reading` would cost half as much as a short query.
+        try:
             result = encode_query_result(self._current_reader().run(query))
             self._tables.trim()
             if self._database.in_transaction:
                 self._tables.end_reads()
+        except BaseException as error:
+            self._fail_read(error)
         if len(result) > self.limits.message_bytes - _ENVELOPE_BYTES:
             message = "The result is too large for one message; request less at a time."
             return encode_query_result(Failure(self.seq, TooManyLines.code, message))
@@ -214,8 +217,8 @@ class StateMachine(EntryApplier):
         return compatibility.query_result_for_protocol_2(result)
 
     def _current_reader(self) -> Reader:
-        self._reader.seq = self.seq
-        self._reader.time_us = self.time_us
+        self._reader.seq = self._execution.seq
+        self._reader.time_us = self._execution.time_us
         voters = self._voters[2]
         self._reader.cluster = 0 if voters is None else voters.cluster_id
         return self._reader
@@ -295,7 +298,10 @@ class StateMachine(EntryApplier):
 
     def ledger_end(self) -> tuple[int, int, int]:
         """Return the last seq, the number of expiry rows after it, and the last row's checksum."""
-        position = self._tables.ledger.end(self.seq)
+        ledger = self._tables.ledger
+        position = ledger.end(self._execution.seq)
+        if ledger.new and self.is_usable:  # The row is in memory, so the read needs no guard.
+            return *position, ledger.checksum(position)
         return *position, self.ledger_checksum(*position) or 0
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:

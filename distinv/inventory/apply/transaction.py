@@ -54,8 +54,8 @@ class Transaction(msgspec.Struct):
     undone.
     """
     protocol: int
-    at: int = 0
-    """Index of the operation that is being applied."""
+    at: int = -1
+    """Index of the operation that is being applied, or -1 before the first."""
     effects: list[tuple[Any, ...]] = []
     """One `history.Effect` per operation, as a plain tuple."""
     shifts: list[Shift] = []
@@ -105,7 +105,7 @@ class Transaction(msgspec.Struct):
             if self.undoable:
                 self._add_level_undo(shifts)
             self.shifts += shifts
-            lines = self.tables.shift_levels(shifts, self.seq, chained=kind not in NON_MOVING_KINDS)
+            lines = self.tables.shift_levels(shifts, self.seq, kind not in NON_MOVING_KINDS)
             self.weight += len(lines)
         self.weight += 1
         if subject is None and item is None:
@@ -152,7 +152,8 @@ def check_for_sale(wanted: Collection[tuple[LevelCell, int]]) -> None:
     for cell, quantity in wanted:
         if not cell.location.sellable:
             raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
-        short |= cell.on_hand - cell.reserved - cell.committed - cell.waiting < quantity
+        if cell.on_hand < quantity + cell.reserved + cell.committed + cell.waiting:
+            short = True
     if short:
         raise shortage_rejection(shortages(wanted, _AVAILABLE))
 

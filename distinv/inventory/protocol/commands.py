@@ -9,7 +9,7 @@ command is an `outcomes.Outcome`.
 # each import.
 from collections.abc import Callable, Sequence
 from enum import IntEnum
-from functools import lru_cache, reduce
+from functools import reduce
 from operator import or_
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -828,13 +828,12 @@ class Command(ArrayStruct, frozen=True):
         return newest
 
 
-_SMALL_BYTES = 512
-"""Size limit for cached commands. Caching larger commands could use a lot of memory."""
-
 _encode = msgspec.msgpack.Encoder().encode
 _command_decoder = msgspec.msgpack.Decoder(Command)
 
 encode_command: Callable[[Command], bytes] = _encode
+decode_command: Callable[[bytes], Command] = _command_decoder.decode
+"""Decode a command without validating it."""
 
 
 def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
@@ -843,9 +842,14 @@ def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
     Raises only InvalidRequest and its subclasses. Their messages become part of the replicated
     state, so they must be identical on every server.
     """
-    if len(data) <= _SMALL_BYTES:
-        return _decode_small_untrusted(data, limits)
-    return _decode_untrusted(data, limits)
+    if len(data) > limits.batch_bytes:
+        raise error_of(Reason.TOO_LONG, limits.batch_bytes)
+    try:
+        command = decode_command(data)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        raise error_of(Reason.NO_COMMAND) from None
+    check_command(command, limits)
+    return command
 
 
 def kind_of(operations: Sequence[Operation]) -> str:
@@ -869,26 +873,6 @@ def is_from_later_release(data: bytes) -> bool:
     except (msgspec.MsgspecError, ValueError, RecursionError):
         pass
     return False
-
-
-@lru_cache(maxsize=1_024)
-def _decode_small_untrusted(data: bytes, limits: Limits) -> Command:
-    """Decode a command and cache the result.
-
-    The leader decodes each command twice, once on arrival and once on commit.
-    """
-    return _decode_untrusted(data, limits)
-
-
-def _decode_untrusted(data: bytes, limits: Limits) -> Command:
-    if len(data) > limits.batch_bytes:
-        raise error_of(Reason.TOO_LONG, limits.batch_bytes)
-    try:
-        command = _command_decoder.decode(data)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
-        raise error_of(Reason.NO_COMMAND) from None
-    check_command(command, limits)
-    return command
 
 
 # --- checks -----------------------------------------------------------------------------------

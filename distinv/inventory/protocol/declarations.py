@@ -20,7 +20,9 @@ if TYPE_CHECKING:  # `commands` imports this module.
     from distinv.inventory.protocol.commands import Kind, Metadata
 
 
-class ArrayStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class ArrayStruct(
+    msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False
+):
     """A struct that is encoded as an array.
 
     Decoding rejects an array with extra elements before it decodes any nested data.

@@ -13,6 +13,7 @@ import msgspec
 from distinv.inventory.protocol.commands import Command, LineRow, Operation
 
 _encode = msgspec.msgpack.Encoder().encode
+_EMPTY_HASH = blake2b(digest_size=16)
 _CHUNK_ROWS = 1_000
 """Number of rows to hash at a time.
 
@@ -53,7 +54,9 @@ def payload_hash(command: Command) -> bytes:
             value = getattr(operation, name)
             part.append(sorted(value.items()) if isinstance(value, dict) else value)
         parts.append(part)
-    return blake2b(_encode(parts), digest_size=16).digest()
+    hashed = _EMPTY_HASH.copy()
+    hashed.update(_encode(parts))
+    return hashed.digest()
 
 
 @cache
@@ -68,11 +71,15 @@ def _layout_of(operation: type[Operation]) -> tuple[object, bool, str, tuple[str
 
 
 def _sums(lines: Sequence[LineRow], default_location: str) -> list[tuple[tuple[str, str], int]]:
-    if len(lines) == 1:
-        line = lines[0]
-        return [((line.sku, line.location or default_location), line.quantity)]
-    sums: dict[tuple[str, str], int] = {}
+    """Return the total quantity of each (sku, location), in sorted order."""
+    rows = []
     for line in lines:
-        key = line.sku, line.location or default_location
-        sums[key] = sums.get(key, 0) + line.quantity
-    return sorted(sums.items())
+        rows.append((line.sku, line.location or default_location, line.quantity))
+    rows.sort()  # Flat tuples sort much faster than nested ones.
+    sums: list[tuple[tuple[str, str], int]] = []
+    last_sku = last_location = None
+    for sku, location, quantity in rows:
+        is_repeated = sku == last_sku and location == last_location
+        sums.append(((sku, location), quantity + sums.pop()[1] if is_repeated else quantity))
+        last_sku, last_location = sku, location
+    return sums

@@ -14,8 +14,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-import msgspec
-
 from distinv.config import KEYS_MAX_BEFORE_PROTOCOL_3, NO_KEY_LIMIT, Limits
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database, StoreState
@@ -32,16 +30,6 @@ class KeyRow(NamedTuple):
     time_us: int
     hash: bytes
     """The hash of the command, or empty if its ledger row was lost."""
-
-
-class _KeyOfCommand(msgspec.Struct, array_like=True, gc=False):
-    """A `commands.Command` whose operations are not decoded."""
-
-    operations: msgspec.Raw
-    key: str = ""
-
-
-_decode_key = msgspec.msgpack.Decoder(_KeyOfCommand).decode
 
 
 def lost_key(digest: bytes) -> str:
@@ -102,16 +90,18 @@ class KeyTable:
     def full(self) -> bool:
         return self.count >= self.limit
 
-    def screen(self, commands: list[bytes]) -> None:
-        """Look up the keys of encoded commands together, so that `get` is quick for new keys."""
-        if self._index is None or self._database.damage:
-            return  # One damaged bucket must not fail the other commands.
-        try:
-            keys = [key for each in commands if (key := _decode_key(each).key)]
-        except (msgspec.MsgspecError, ValueError, RecursionError):
-            return  # `get` also works without screening.
-        if keys:
-            self._index.screen(keys)
+    def screen(self, keys: list[str], entry: int, proofs: dict[int, dict[str, bytes]]) -> None:
+        """Look up the keys of a log entry together, so that `get` is quick for new keys.
+
+        `proofs` remembers the result, in case the entry must be applied again.
+        """
+        if (index := self._index) is None:
+            return
+        if entry not in proofs:
+            # One damaged bucket must not fail the other commands.
+            index.screen([] if self._database.damage else keys)
+            proofs[entry] = index.new
+        index.new = proofs[entry].copy()
 
     def is_free(self, key: str) -> bool:
         """Return True if `screen` has shown that `key` can be stored. If not, call `get`."""

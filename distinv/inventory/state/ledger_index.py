@@ -48,11 +48,15 @@ _SAMPLE_GROUP = 32
 """One of this many seqs is sampled. `verify` expects the same samples, so never change them."""
 
 _Packed: TypeAlias = bytes | bytearray
+_EMPTY_HASHES = {size: blake2b(digest_size=size) for size in (4, 6)}
+_from_bytes = int.from_bytes
 
 
 def _hash(text: str, size: int) -> bytes:
     # Callers choose these texts. With a checksum such as CRC-32, they could make them all collide.
-    return blake2b(text.encode(), digest_size=size).digest()
+    hashed = _EMPTY_HASHES[size].copy()
+    hashed.update(text.encode())
+    return hashed.digest()
 
 
 class HashIndex:
@@ -101,7 +105,7 @@ class HashIndex:
     def _buffered(self, digest: bytes) -> _Packed:
         if self.damage:
             raise StoreDamaged(self.damage)
-        return self._buffer[int.from_bytes(digest) >> 8 * self.HASH_BYTES - self._BUFFER_BITS]
+        return self._buffer[_from_bytes(digest) >> 8 * self.HASH_BYTES - self._BUFFER_BITS]
 
     def _stored(
         self, digest: bytes, first: int, last: int, reverse: bool = False
@@ -122,7 +126,7 @@ class HashIndex:
             start, end = (start, at + len(digest) - 1) if newest_first else (at + 1, end)
 
     def _seq_at(self, packed: _Packed, at: int) -> int:
-        return int.from_bytes(packed[at + self.HASH_BYTES : at + self.ENTRY_BYTES])
+        return _from_bytes(packed[at + self.HASH_BYTES : at + self.ENTRY_BYTES])
 
     def _end_of(self, packed: _Packed, seq: int) -> int:
         """Return the offset that follows the entries up to `seq`."""
@@ -162,7 +166,7 @@ class ReferenceIndex(HashIndex):
     shard. Only queries look up references, so the many runs do not slow down commands.
     """
 
-    __slots__ = ("bytes_read",)
+    __slots__ = ("_last_seq", "bytes_read")
 
     _BUFFER_BITS = 8
     HASH_BYTES = 4
@@ -170,6 +174,7 @@ class ReferenceIndex(HashIndex):
 
     def __init__(self, database: Database) -> None:
         super().__init__(database)
+        self._last_seq = 0
         self.bytes_read = 0
         """Total size of the runs that lookups have read."""
 
@@ -178,10 +183,13 @@ class ReferenceIndex(HashIndex):
         suffix = seq.to_bytes(SEQ_BYTES)
         entry = _hash(text, self.HASH_BYTES) + suffix
         shard = self._buffer[entry[0]]
-        if shard.endswith(suffix) and any(
-            self._search(shard, entry[: self.HASH_BYTES], seq, seq, newest_first=True)
+        if (
+            seq == self._last_seq
+            and shard.endswith(suffix)
+            and any(self._search(shard, entry[: self.HASH_BYTES], seq, seq, newest_first=True))
         ):
             return
+        self._last_seq = seq
         self._put(entry)
         self.unlogged.append(entry)
 
@@ -259,21 +267,26 @@ class KeyIndex(HashIndex):
     def screen(self, keys: list[str]) -> None:
         """Replace `new` with the given keys that are certainly not in the index."""
         bits, size = self._filter, self.HASH_BYTES
-        self.new = new = {key: _hash(key, size) for key in keys}
-        doubtful = [
-            digest
-            for digest in new.values()
-            if bits[(bit := int.from_bytes(digest) >> _FILTER_SHIFT) >> 3] >> (bit & 7) & 1
-        ]
+        self.new, doubtful = {}, []
+        for key in keys:
+            self.new[key] = digest = _hash(key, size)
+            bit = _from_bytes(digest) >> _FILTER_SHIFT
+            if bits[bit >> 3] >> (bit & 7) & 1:
+                doubtful.append(digest)
+        if doubtful:
+            self._drop_known(doubtful)
+
+    def _drop_known(self, doubtful: list[bytes]) -> None:
+        """Remove the keys with these hashes from `new` if the index has them."""
         found = {digest for digest in doubtful if digest in self._buffered(digest)}
-        for first, shift in map(_layout, range(self.tiers)) if doubtful else ():
-            buckets = [first + (int.from_bytes(digest) >> shift) for digest in doubtful]
+        for first, shift in map(_layout, range(self.tiers)):
+            buckets = [first + (_from_bytes(digest) >> shift) for digest in doubtful]
             rows = self._database.key_index.get_many(buckets)
             for digest, bucket in zip(doubtful, buckets):
                 if bucket in rows and digest in rows[bucket][1]:
                     found.add(digest)
         if found:
-            self.new = {key: digest for key, digest in new.items() if digest not in found}
+            self.new = {key: digest for key, digest in self.new.items() if digest not in found}
 
     def add(self, text: str, seq: int) -> None:
         """Add the key of a command. Seqs must increase."""
@@ -282,7 +295,7 @@ class KeyIndex(HashIndex):
         self.unlogged.append(entry)
 
     def _put(self, entry: bytes) -> None:
-        bit = int.from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
+        bit = _from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
         self._filter[bit >> 3] |= 1 << (bit & 7)
         self._buffer[bit >> _FILTER_BITS - FIRST_TIER_BITS] += entry
 
@@ -300,14 +313,14 @@ class KeyIndex(HashIndex):
             packed += [row[1] for row in self._database.key_index.scan(*bounds)]
         bits[start : start + width] = bytes(width)
         for entry in self._unpack(b"".join(packed)):
-            bit = int.from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
+            bit = _from_bytes(entry) >> _FILTER_SHIFT + 8 * SEQ_BYTES
             bits[bit >> 3] |= 1 << (bit & 7)
 
     def _stored(
         self, digest: bytes, first: int, last: int, reverse: bool = False
     ) -> Iterable[bytes]:
         # Later tiers have older entries, and higher bucket numbers.
-        number = int.from_bytes(digest)
+        number = _from_bytes(digest)
         buckets = [first + (number >> shift) for first, shift in map(_layout, range(self.tiers))]
         rows = map(self._database.key_index.get, sorted(buckets, reverse=not reverse))
         return [row[1] for row in rows if row]
@@ -328,7 +341,7 @@ class KeyIndex(HashIndex):
             first, shift = _layout(tier)
             shift += 8 * SEQ_BYTES
             entries = self._unpack(b"".join(older.values()))
-            rows = [(first + (int.from_bytes(entry) >> shift), entry) for entry in entries]
+            rows = [(first + (_from_bytes(entry) >> shift), entry) for entry in entries]
             self._append(_buckets(tier, step % ranges, ranges), rows, expired_to)
             ranges <<= TIER_BITS
         self.tiers = max(self.tiers, tier + 1)

@@ -109,7 +109,7 @@ class LedgerTable:
 
     def end(self, seq: int) -> HistoryPosition:
         """Return the position at which the history ends, given the seq of the last command."""
-        return max(self._expired, (seq, 0))
+        return self._expired if self._expired[0] >= seq else (seq, 0)
 
     def add(self, seq: int, time_us: int, actor: str, effects: list[tuple[Any, ...]]) -> None:
         """Append the effects of an accepted command."""
@@ -249,7 +249,8 @@ class LedgerTable:
         The position must not be before the horizon.
         """
         for lines in (self.new, self._written):
-            if at := bisect_right(lines, position, key=_position_of):
+            is_last = lines and position >= lines[-1][:2]
+            if at := len(lines) if is_last else bisect_right(lines, position, key=_position_of):
                 return row_checksum(lines[at - 1][2], lines[at - 1][4])
         if self.last_row is not None and position >= self.last_row[:2]:
             return self.last_row[2]

@@ -155,17 +155,18 @@ class Reader:
 
     def available(self, query: AvailableQuery | SurplusQuery) -> Number:
         tables = self._tables
-        keep = query.keep if isinstance(query, SurplusQuery) else 0
+        keep = query.keep if type(query) is SurplusQuery else 0
         tables.item(query.sku)
         if query.locations is None:
-            locations = tables.locations()
+            locations = tables.unsorted_locations()
         else:
-            locations = [tables.location(name) for name in dict.fromkeys(query.locations)]
-        total = sum(
-            max(0, tables.level(query.sku, location.name).available - keep)
-            for location in locations
-            if location.sellable
-        )
+            locations = list(map(tables.location, dict.fromkeys(query.locations)))
+        total = 0
+        for location in locations:
+            if location.sellable:
+                available = tables.level(query.sku, location.name).available
+                if available > keep:
+                    total += available - keep
         return Number(self.seq, min(total, COUNT_MAX))
 
     def item(self, query: ItemQuery) -> Items:

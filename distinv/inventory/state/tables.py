@@ -47,7 +47,7 @@ _FREED_AT_ONCE = 10_000
 """Number of evicted cells to free per flush. Freeing all of them at once would stall the event
 loop.
 """
-_level_key = attrgetter("item.sku", "location.name")
+_sku_of = attrgetter("item.sku")
 _level_row = attrgetter(
     "item.sku", "location.name", "on_hand", "reserved", "committed", "version", "chain"
 )
@@ -177,6 +177,9 @@ class Tables:
     def count_locations(self) -> int:
         return len(self._locations)
 
+    def unsorted_locations(self) -> Iterable[LocationCell]:
+        return self._locations.values()
+
     def locations(self) -> list[LocationCell]:
         """Return all locations, sorted by name."""
         return [self._locations[name] for name in sorted(self._locations)]
@@ -209,10 +212,13 @@ class Tables:
         levels = self._levels
         for line in lines:
             location = line.location or default_location
-            cell = levels[location].get(line.sku) if location in levels else None
+            try:
+                cell = levels[location][line.sku]
+            except KeyError:
+                cell = None
             if cell is None or not (cell.item.live and cell.location.live):
                 cell = self.level(line.sku, location)
-            sums[cell] = sums.get(cell, 0) + line.quantity
+            sums[cell] = sums[cell] + line.quantity if cell in sums else line.quantity
         return sums.items()
 
     def has_stock(self, sku: str) -> bool:
@@ -345,7 +351,7 @@ class Tables:
 
     # --- changing cells -----------------------------------------------------------------------
 
-    def shift_levels(self, shifts: Iterable[Shift], seq: int, *, chained: bool) -> list[LedgerRow]:
+    def shift_levels(self, shifts: Iterable[Shift], seq: int, chained: bool) -> list[LedgerRow]:
         """Apply shifts to levels, and return one ledger line for each.
 
         If `chained` is set, each line becomes the new head of its level's history chain.
@@ -535,7 +541,7 @@ class Tables:
     def _write_levels(self) -> None:
         table = self.database.levels
         cells, self._dirty_levels = self._dirty_levels, []
-        cells.sort(key=_level_key)
+        cells.sort(key=_sku_of)  # Neighboring rows share pages.
         stored, new = [], []
         for cell in cells:
             cell.dirty = False

@@ -206,11 +206,7 @@ TARGETS = (
     Target(
         "commands",
         "client commands, decoded and applied to a store",
-        (
-            "inventory.protocol.commands.decode_command_untrusted",
-            "inventory.protocol.commands._decode_small_untrusted",
-            "inventory.protocol.commands._decode_untrusted",
-        ),
+        ("inventory.protocol.commands.decode_command_untrusted",),
         _Commands,
         per_seed=5_000,
         check_every=2_500,

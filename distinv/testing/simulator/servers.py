@@ -79,12 +79,10 @@ class WatchedMachine(StateMachine):
 
         return checkpoint
 
-    def apply(
-        self, entry: Entry, *, build_results: bool = True, reject_damaged: bool = False
-    ) -> list[Applied]:
+    def apply(self, entry: Entry, **options: bool) -> list[Applied]:
         first = self.world.history.on_applied(self.who, entry)
         self.world.note(self.who, f"applies {entry.index} {entry.hash.hex()[:8]}", text=False)
-        applied = super().apply(entry, build_results=build_results, reject_damaged=reject_damaged)
+        applied = super().apply(entry, **options)
         if first and self.world.lines is not None:
             what = f"{len(applied)} commands" if applied else EntryKind(entry.kind).name.lower()
             text = (
