@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import os
 import re
+from _thread import RLock
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
@@ -28,7 +29,6 @@ from typing import TypeAlias, TypeVar
 
 import msgspec
 
-from distinv._util.threads import native_lock
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -58,8 +58,7 @@ _ADVICE = "Send it again with the same key, or use `resolve(error.idempotency_ke
 
 
 class _Key(msgspec.Struct, eq=False):
-    in_flight: list[Attempts] = []
-    """The client of each call in flight."""
+    in_flight: list[Attempt] = []
     events: int = 0
     """Counter that increases whenever an attempt starts or is interrupted.
 
@@ -92,20 +91,21 @@ class _Table:
         """Replace the lock after a fork. If another thread held the old lock, the child could never
         acquire it.
         """
-        self.lock = native_lock()
+        self.lock = RLock()  # gevent does not replace this native lock.
 
     def enter(self, name: _Name) -> _Key:
         """Return a key's entry, creating it and evicting old entries if necessary."""
         entry = self.keys.get(name)
         if entry is None:
             while len(self.keys) - self.in_flight >= KEYS_MAX:
-                oldest, evicted = self.keys.popitem(last=False)
+                oldest, evicted = next(iter(self.keys.items()))
                 if evicted.in_flight:
-                    self.keys[oldest] = evicted
+                    self.keys.move_to_end(oldest)
                     continue
                 self._filter = self._filter or bytearray(_FILTER_BYTES)
                 for byte, mask in _bits_of(oldest):
                     self._filter[byte] |= mask
+                self.keys.pop(oldest, None)
             entry = self.keys[name] = _Key()
         entry.events += 1
         return entry
@@ -130,15 +130,33 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_TABLE.renew_lock)
 
 
+def wait_without_table(wait: Callable[[], None]) -> None:
+    """Call `wait`, letting other threads use the table even if this thread has locked it.
+
+    That is the case in a signal handler that has interrupted a call, and makes a call of its own.
+    """
+    try:
+        _TABLE.lock.release()
+    except RuntimeError:
+        was_locked = False
+    else:
+        was_locked = True
+    try:
+        wait()
+    finally:
+        if was_locked:
+            _TABLE.lock.acquire()
+
+
 class Attempt(msgspec.Struct, eq=False):
     """One call with an idempotency key."""
 
     owner: Attempts
     key: str
-    entry: _Key
-    events: int
+    entry: _Key = msgspec.field(default_factory=_Key)
+    events: int = 0
     """Value of `entry.events` when the call began."""
-    was_first: bool
+    was_first: bool = False
     """Whether this was the only call using the key when it began."""
 
 
@@ -154,11 +172,16 @@ class Attempts:
 
     def begin(self, key: str) -> Attempt:
         """Register a call before it is sent. The caller must then call `end` exactly once."""
+        return self.register(Attempt(self, key))
+
+    def register(self, attempt: Attempt) -> Attempt:
+        """Like `begin`, for a caller that must be able to `end` after an interruption anywhere."""
         with _TABLE.lock:
-            entry = _TABLE.enter((self._cluster_name, key))
-            entry.in_flight.append(self)
+            entry = attempt.entry = _TABLE.enter((self._cluster_name, attempt.key))
+            attempt.events, attempt.was_first = entry.events, not entry.in_flight
             _TABLE.in_flight += 1
-            return Attempt(self, key, entry, entry.events, len(entry.in_flight) == 1)
+            entry.in_flight.append(attempt)
+        return attempt
 
     def end(self, attempt: Attempt, error: DistinvError | None) -> DistinvError | None:
         """Record that a call has ended. Return the error that its caller should see.
@@ -168,8 +191,9 @@ class Attempts:
         """
         key, entry = attempt.key, attempt.entry
         with _TABLE.lock:
-            entry.in_flight.remove(self)
-            _TABLE.in_flight -= 1
+            if attempt in entry.in_flight:
+                _TABLE.in_flight -= 1
+                entry.in_flight.remove(attempt)
             if error is not None and not isinstance(error, OutcomeUnknown):
                 error = self._checked(key, error)
             if error is None or isinstance(error, OutcomeUnknown):
@@ -213,8 +237,8 @@ class Attempts:
     def has_overtaken(self, attempt: Attempt) -> bool:
         """Return whether another client may still be running an earlier call with the same key."""
         with _TABLE.lock:
-            clients = attempt.entry.in_flight
-            return not attempt.was_first and any(client is not self for client in clients)
+            others = attempt.entry.in_flight
+            return not attempt.was_first and any(each.owner is not self for each in others)
 
     def abandoned(self, key: str) -> list[str]:
         """Return the session keys of the abandoned attempts that used this idempotency key."""

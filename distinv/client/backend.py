@@ -66,6 +66,14 @@ class Tracer(Protocol):
         ...
 
 
+class Route(Protocol):
+    """The steps of a command that wait. A blocking client has its own way to wait."""
+
+    async def exchange(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> T: ...
+    async def query(self, prepared: PreparedQuery[T]) -> T: ...
+    async def confirm(self, rejection: RejectionError, attempt: Attempt, deadline: int) -> None: ...
+
+
 class ClientBackend(Backend):
     """Backend for one cluster. The client sets `driver`, `endpoint` and `is_closed`."""
 
@@ -89,21 +97,26 @@ class ClientBackend(Backend):
         self._timing = timing
         self._tracer = tracer
 
-    async def send(self, call: Call[T], timeout: float | None) -> T:
+    async def send(self, call: Call[T], timeout: float | None, route: Route | None = None) -> T:
         """Send a command, with a fallback for servers too old for `put_location(sellable=None)`.
 
         The fallback reads the locations first, so it is not atomic.
         """
+        route = route or self
         try:
             if self._tracer is None:
-                return await self.end(await self.begin(call, timeout))
+                return await route.exchange(call, timeout)
             with self._tracer.command(self.cluster_name, kind_of(call.operations)) as trace:
-                return await self.end(await self.begin(call, timeout, trace))
+                return await route.exchange(call, timeout, trace)
         except DistinvError as error:
             if not (is_unsupported(error) and needs_fallback(call)):
                 raise
-        existing = await self.query(query_builders.list_locations(timeout=timeout))
-        return await self.send(without_ensure(call, existing), timeout)
+        existing = await route.query(query_builders.list_locations(timeout=timeout))
+        return await self.send(without_ensure(call, existing), timeout, route)
+
+    async def exchange(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> T:
+        """Send a command as it is, and return its result."""
+        return await self.end(await self.begin(call, timeout, trace))
 
     async def begin(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> _Begun[T]:
         key, attempts = call.idempotency_key, self.attempts
@@ -137,6 +150,17 @@ class ClientBackend(Backend):
             assert self.driver is not None
             self.driver.detach(id)
             raise
+        return await self.conclude(call, completion, attempt, deadline, self)
+
+    async def conclude(
+        self,
+        call: Call[T],
+        completion: Completion,
+        attempt: Attempt | None,
+        deadline: int,
+        route: Route,
+    ) -> T:
+        """Return the result of a completed command, or raise its error."""
         if (failure := completion.error) is not None:
             if attempt is None and isinstance(failure, OutcomeUnknown) and failure.idempotency_key:
                 self.attempts.doubt(failure.idempotency_key)
@@ -148,13 +172,13 @@ class ClientBackend(Backend):
             value = call.value(completion.value)
         except DistinvError as error:
             if is_rejection(error):
-                await self._confirm(error, attempt, deadline)
+                await route.confirm(error, attempt, deadline)
                 self.attempts.settle(attempt, error)
             raise
         self.attempts.settle(attempt, value)
         return value
 
-    async def _confirm(self, rejection: RejectionError, attempt: Attempt, deadline: int) -> None:
+    async def confirm(self, rejection: RejectionError, attempt: Attempt, deadline: int) -> None:
         """Confirm that a rejection is final. Raises OutcomeUnknown if an earlier attempt may still
         take effect.
         """
@@ -234,14 +258,17 @@ class ClientBackend(Backend):
         return 0 if self.endpoint is None else self.endpoint.cluster_id
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
+        return await self._query_until(prepared, *self.read_options(prepared))
+
+    def read_options(self, prepared: PreparedQuery[T]) -> tuple[int, bool, int]:
+        """Return a query's (deadline, linearizable, min_seq). Raises InvalidRequest."""
         options = prepared.options
         read, min_seq = options.get("read", "linearizable"), options.get("min_seq")
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
         if min_seq is not None and (type(min_seq) is not int or not 0 <= min_seq < 1 << 63):
             raise InvalidRequest(f"min_seq must be a non-negative integer, not {min_seq!r}.")
-        deadline = self.deadline(options.get("timeout"))
-        return await self._query_until(prepared, deadline, read == "linearizable", min_seq or 0)
+        return self.deadline(options.get("timeout")), read == "linearizable", min_seq or 0
 
     async def next_history(self, watch: Watch) -> History:
         """Return the next history rows.

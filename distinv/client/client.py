@@ -260,34 +260,39 @@ class InventoryClient(AsyncInventory):
         stack.push_async_callback(_close_shielded, discovery)
         if problem := await medium_problem(found, transport):
             raise ConfigError(problem)
-        endpoint = self._backend.endpoint = Endpoint(
-            self_id=random_id(),
-            boot=random_id(),
-            seal=seal_for(self._key),
-            random=self._random,
-            timing=config.timing,
-            limits=config.limits,
-            payload_bytes=transport.payload_bytes,
-        )
-        is_reliable = reliability_of(transport)
-        endpoint.is_reliable = lambda address: type(address) is Dialed or is_reliable(address)
-        session = ClientSession(
-            cluster_name=self._cluster_name,
-            endpoint=endpoint,
-            timing=config.timing,
-            limits=config.limits,
-            random=self._random,
-            name=self._name,
-            targets=discovery.targets,
-            nonces=randomness(None),
-            medium=getattr(transport, "medium", None),
-            # A discovery that has a medium broadcasts, so it names no server to connect to.
-            falls_back=self._fallback is not None and getattr(found, "medium", None) is None,
-        )
+        self_id = random_id()
+
+        def new_session() -> ClientSession:
+            endpoint = self._backend.endpoint = Endpoint(
+                self_id=self_id,
+                boot=random_id(),
+                cluster_id=self._backend.cluster_id(),
+                seal=seal_for(self._key),
+                random=self._random,
+                timing=config.timing,
+                limits=config.limits,
+                payload_bytes=transport.payload_bytes,
+            )
+            is_reliable = reliability_of(transport)
+            endpoint.is_reliable = lambda address: type(address) is Dialed or is_reliable(address)
+            return ClientSession(
+                cluster_name=self._cluster_name,
+                endpoint=endpoint,
+                timing=config.timing,
+                limits=config.limits,
+                random=self._random,
+                name=self._name,
+                targets=discovery.targets,
+                nonces=randomness(None),
+                medium=getattr(transport, "medium", None),
+                # A discovery that has a medium broadcasts, so it names no server to connect to.
+                falls_back=self._fallback is not None and getattr(found, "medium", None) is None,
+            )
+
         group = await stack.enter_async_context(anyio.create_task_group())
         stack.callback(group.cancel_scope.cancel)
         connections = Connections(self._fallback or self._transport, wanted, group)
-        driver = ClientDriver(session, transport, group, self._cluster_name, connections)
+        driver = ClientDriver(new_session, transport, group, self._cluster_name, connections)
         group.start_soon(discovery.listen, driver.on_discovery)
         return driver
 

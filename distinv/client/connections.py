@@ -14,6 +14,7 @@ from distinv._util.hosts import format_address
 from distinv.client.servers import Dialed, host_and_port
 from distinv.transport.api import Datagram, Transport, TransportContext, TransportFactory
 from distinv.transport.hosting import open_transport
+from distinv.transport.lines import Line, lend_line
 
 LOGGER = logging.getLogger("distinv.client")
 
@@ -60,6 +61,14 @@ class Connections:
     def close(self, connection: Dialed) -> None:
         if (entry := self._entries.pop(connection, None)) is not None:
             entry.scope.cancel()
+
+    def close_all(self) -> None:
+        for connection in [*self._entries]:
+            self.close(connection)
+
+    def lend_line(self, connection: Dialed) -> Line | None:
+        entry = self._entries.get(connection)
+        return None if entry is None else lend_line(entry.transport, host_and_port(connection))
 
     async def _run(self, connection: Dialed, entry: _Entry) -> None:
         address = host_and_port(connection)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 
 import anyio.lowlevel
@@ -28,6 +28,7 @@ from distinv.client.session import ClientSession
 from distinv.config import SECOND
 from distinv.errors import DistinvError, Overloaded, PluginError
 from distinv.transport.api import Address, Datagram, Transport
+from distinv.transport.lines import Line, lend_line
 from distinv.wire.events import Notice
 
 LOGGER = logging.getLogger("distinv.client")
@@ -56,13 +57,15 @@ class ClientDriver:
 
     def __init__(
         self,
-        session: ClientSession,
+        new_session: Callable[[], ClientSession],
         transport: Transport,
         group: TaskGroup,
         cluster_name: str,
         connections: Connections,
     ) -> None:
-        self.session = session
+        self.session = new_session()
+        self._new_session = new_session
+        self._unsent: list[tuple[Address, bytes]] = []
         self.failure: Exception | None = None
         """The error that ended the loop, or None."""
         self.left: DistinvError | None = None
@@ -161,6 +164,28 @@ class ClientDriver:
         self.session.receive(data, address, monotonic_us())
         self._alarm.ring()
 
+    # --- Lending the session (see `lending`) --------------------------------------------------
+
+    def lend_line(self) -> tuple[Address, Line] | None:
+        """Return the address of the current server and the line to it, if there is one."""
+        address = self.session.linked_address
+        if address is None or self.failure is not None:
+            return None
+        line = lend_line(self._connections if type(address) is Dialed else self._transport, address)
+        return None if line is None else (address, line)
+
+    def resume(self, unsent: Sequence[tuple[Address, bytes]]) -> None:
+        """Continue after another thread has used the session and produced the `unsent` output."""
+        self._unsent += unsent
+        self._due = self.session.deadline()
+        self._alarm.ring()
+
+    def replace_session(self) -> ClientSession:
+        """Discard the session and its connections, and return a new session."""
+        self._connections.close_all()
+        self.session = self._new_session()
+        return self.session
+
     # --- Tasks --------------------------------------------------------------------------------
 
     @contextmanager
@@ -223,6 +248,8 @@ class ClientDriver:
         """Send pending datagrams, deliver completions, and set the next timer."""
         session, self._begun = self.session, 0
         datagrams = session.flush(now)
+        if self._unsent:
+            datagrams, self._unsent = self._unsent + datagrams, []
         if datagrams:
             self._send(datagrams)
         while session.dialer.closed:

@@ -38,6 +38,10 @@ class HistoryCheck:
         """The server process that is known to have every change that this client has seen."""
         self.restart()
 
+    def succeed(self, old: HistoryCheck) -> None:
+        """Adopt the history that `old` has seen. Every server must pass the check again."""
+        self._mark, self._holder = old._mark, (old._holder[0], -1)
+
     def restart(self) -> None:
         """Restart the check, because the current server has changed or its link was reset."""
         self._asked: _Process | None = None

@@ -22,6 +22,9 @@ from anyio.abc import TaskGroup
 
 from distinv._util.eventloop import threadsafe_scheduler
 from distinv._util.threads import Signal, native_ident, new_signal, start_native_thread, uses_gevent
+from distinv.client.attempts import wait_without_table
+from distinv.client.driver import ClientDriver
+from distinv.client.lending import Lender
 from distinv.errors import ConfigError, WrongEventLoop
 
 if TYPE_CHECKING:
@@ -69,12 +72,16 @@ class LoopThread:
         backend: str,
         *,
         on_end: Callable[[], object],
+        driver: Callable[[], ClientDriver | None] | None = None,
     ) -> None:
         """Prepare the thread without starting it.
 
         `on_end` is called when the event loop ends or fails to start. Waiting callers are notified
-        afterward.
+        afterward. `driver` returns the driver whose session callers may borrow, while it is open.
         """
+        self._lender: Lender | None = None
+        """Set when the loop starts, unless that loop belongs to trio or gevent."""
+        self._driver = driver
         self._on_end = on_end
         self._failure: BaseException | None = None
         """Error that every call raises once the loop has ended."""
@@ -105,6 +112,11 @@ class LoopThread:
         if self._thread is not None:
             self._thread.join()
 
+    def stop_soon(self) -> None:
+        """Like `stop`, but without waiting. A finalizer may call this, on any thread."""
+        self._stopping = True
+        self._wake_up()
+
     @overload
     def call(self, function: Callable[..., Awaitable[T]], /, *arguments: Any) -> T: ...
     @overload
@@ -120,21 +132,33 @@ class LoopThread:
         """Call a function in the loop without waiting for it. Its result is discarded."""
         self._submit(_Job(function, None))
 
+    def free_lender(self) -> Lender | None:
+        """Return the lender if the caller may borrow the session without overtaking a job."""
+        # gevent may have patched the process since the loop started.
+        if self._lender is None or uses_gevent() or not self._lender.is_offering() or self._inbox:
+            return None
+        return self._lender
+
     def _wait_for(self, function: Callable[[], Any]) -> _Job:
         if native_ident() == self._ident:
             raise WrongEventLoop("a blocking client cannot be called from its own event loop")
         job = _Job(function, done := new_signal())
         self._submit(job)
-        done.wait()
+        wait_without_table(done.wait)
         return job
 
     def _submit(self, job: _Job) -> None:
         # The loop sets `_wake` or `_failure` before it drains the inbox, so no job is lost.
         self._inbox.append(job)
-        with suppress(RuntimeError):  # The loop has just ended.
-            self._wake()
+        self._wake_up()
         if self._failure is not None:
             self._fail_jobs()
+
+    def _wake_up(self) -> None:
+        with suppress(RuntimeError):  # The loop has just ended.
+            self._wake()
+        if self._lender is not None:
+            self._lender.recall()
 
     def _take_jobs(self) -> Iterator[_Job]:
         with suppress(IndexError):
@@ -155,7 +179,9 @@ class LoopThread:
 
     def _run(self) -> None:
         self._ident = native_ident()
-        options = {"loop_factory": _gevent_loop} if uses_gevent() else {}
+        options: dict[str, Any] = {"loop_factory": _gevent_loop} if uses_gevent() else {}
+        if self._driver is not None and self._backend == "asyncio":
+            options.setdefault("loop_factory", partial(self._lending_loop, self._driver))
         try:
             anyio.run(self._serve, backend=self._backend, backend_options=options)
         except BaseException as error:
@@ -165,6 +191,12 @@ class LoopThread:
         else:
             name = type(self._resource).__name__
             self._end(ConfigError(f"this {name} is closed; create a new one"))
+
+    def _lending_loop(self, driver: Callable[[], ClientDriver | None]) -> asyncio.AbstractEventLoop:
+        import asyncio
+
+        self._lender = Lender(lambda: None if self._stopping else driver(), self._wake_up)
+        return asyncio.SelectorEventLoop(self._lender)
 
     async def _serve(self) -> None:
         stopped = anyio.Event()

@@ -42,7 +42,7 @@ class OpenCall(Protocol):
 class OpenCalls:
     """Registry of pending calls, which completes each call at most once."""
 
-    __slots__ = ("_compact_at", "_deadlines", "_latest", "_next", "completions", "open")
+    __slots__ = ("_compact_at", "_deadlines", "_latest", "completions", "next_id", "open")
 
     def __init__(self) -> None:
         self.open: dict[int, OpenCall] = {}
@@ -56,7 +56,7 @@ class OpenCalls:
         """Latest deadline of any call since `open` was last empty."""
         self.completions: list[Completion] = []
         """Completions in order of occurrence. The consumer clears the list."""
-        self._next = 1
+        self.next_id = 1
         self._compact_at = COMPACT_AT
 
     def __len__(self) -> int:
@@ -64,8 +64,8 @@ class OpenCalls:
 
     def enter(self, call: OpenCall) -> int:
         """Register a call, and assign and return its id."""
-        call.id = self._next
-        self._next += 1
+        call.id = self.next_id
+        self.next_id += 1
         in_order = call.deadline >= self._latest or not self.open
         self.open[call.id] = call
         if in_order:

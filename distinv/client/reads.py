@@ -134,6 +134,8 @@ class Reads:
     ) -> None:
         self.open: dict[int, PendingRead] = {}
         """Pending reads by id."""
+        self.long_polls = 0
+        """Number of pending reads that wait for new changes."""
         self._calls = calls
         self._timing = timing
         self._limits = limits
@@ -164,6 +166,8 @@ class Reads:
             linearizable, min_seq, body, deadline, self, admin=admin, patience_us=patience_us
         )
         call = self._calls.enter(read)
+        if patience_us:
+            self.long_polls += 1
         self.open[call] = self._queue_of(read).waiting[call] = read
         return call
 
@@ -186,6 +190,8 @@ class Reads:
 
     def _drop(self, read: PendingRead) -> _Queue:
         del self.open[read.id]
+        if read.patience_us:
+            self.long_polls -= 1
         queue = self._queue_of(read)
         if queue.sent.pop(read.id, None) is None:
             del queue.waiting[read.id]

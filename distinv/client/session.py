@@ -96,7 +96,7 @@ class ClientSession:
         the driver must also handle addresses of the type `Dialed` (see `dialer`).
         """
         self._endpoint = endpoint
-        self._timing = timing
+        self.timing = timing
         self._limits = limits
         self._calls_max = limits.pending_commands + limits.pending_reads
         self._calls = OpenCalls()
@@ -347,6 +347,54 @@ class ClientSession:
         """Return the endpoint's counters and the number of command retries."""
         return asdict(self._endpoint.stats) | {"command_retries": self._stream.retries}
 
+    # --- Lending (see `lending`) --------------------------------------------------------------
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is pending except long polls. Any thread may read this as a hint."""
+        return not self._stream.held and len(self._calls.open) == self._reads.long_polls
+
+    @property
+    def linked_address(self) -> Address | None:
+        """The address of the link to the current server, or None."""
+        server = self._router.current
+        return None if server is None else self._endpoint.address_of(server)
+
+    @property
+    def pending_reads(self) -> list[PendingRead]:
+        return [*self._reads.open.values()]
+
+    @property
+    def progress(self) -> tuple[int, int, int]:
+        """See `CommandStream.progress`."""
+        return self._stream.progress
+
+    def succeed(
+        self, old: ClientSession, progress: tuple[int, int, int], long_polls: list[PendingRead]
+    ) -> None:
+        """Continue the work of a state machine that was interrupted in the middle of a method.
+
+        `progress` and `long_polls` describe `old` when it was last idle. Apart from those, only
+        values that are valid at every instruction are taken from it.
+        """
+        self._has_results, self._endpoint.stats = old._has_results, old._endpoint.stats
+        self._history.succeed(old._history)
+        self._stream.succeed(old._stream, progress)
+        for server in old.servers:
+            address = server.address and host_and_port(server.address)
+            self._router.table.add_reported(server.node, address, server.name)
+        for read in long_polls:
+            self._calls.next_id = read.id
+            self._reads.submit(
+                read.body, read.linearizable, read.min_seq, read.deadline, None, read.patience_us
+            )
+        self._calls.next_id = old._calls.next_id + 1
+
+    def assume_sent(self, now: int) -> None:
+        """Number the waiting commands, and treat their first attempts as sent and unanswered."""
+        if tuple(self._stream.requests(now)):
+            self._stream.rewind(now)
+
     # --- Network ------------------------------------------------------------------------------
 
     def receive(self, data: bytes, address: Address, now: int) -> None:
@@ -367,7 +415,7 @@ class ClientSession:
 
     def on_deadline(self, now: int) -> None:
         expected, self._expected_at = self._expected_at, None
-        if expected is not None and now - expected > self._timing.client_ping_us:
+        if expected is not None and now - expected > self.timing.client_ping_us:
             self._router.on_paused(now)
             self._stream.on_paused(now)
             self._reads.on_paused(now)

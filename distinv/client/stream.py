@@ -202,6 +202,14 @@ class CommandStream:
         """The tuple (session id, nonce, number). All commands up to that number are finished."""
         return self.session, self._nonce, 0 if self._draining else self._lowest - 1
 
+    def succeed(self, old: CommandStream, progress: tuple[int, int, int]) -> None:
+        """Continue the session of `old` from its `progress` at a time when it held no command."""
+        self.session, self._nonce, finished = progress
+        self._lowest = self._next = self._cursor = finished + 1
+        self.retries, self._open_attempts = old.retries, old._open_attempts
+        for (session, number), result in old._unclaimed.results.items():
+            self._unclaimed.keep(session, number, result)
+
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
         """Return the request that opens a session, if commands are waiting and it is due."""
         if self._open_in_flight or not self._waiting or self._pausing(now):

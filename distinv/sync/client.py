@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import warnings
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from types import TracebackType
@@ -31,6 +32,7 @@ from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.model import Receipt
+from distinv.sync.direct import DirectCalls
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.events import Notice
 
@@ -53,6 +55,9 @@ class _Connection(Generic[Client]):
     client: Client
     is_borrowed: bool = False
     """Whether other code owns the event loop. If so, that code also closes the client."""
+    direct: DirectCalls | None = None
+    owner: object = None
+    """For a borrowed client, a reference that keeps the loop's owner from being collected."""
 
 
 class ThreadBackend(Backend, Generic[Client]):
@@ -76,17 +81,25 @@ class ThreadBackend(Backend, Generic[Client]):
         threads do not survive a fork.
         """
 
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        if is_finalizing() or getattr(self, "_closed", True):  # `__init__` may have failed.
+            return
+        if (loop := self._own_loop()) is not None:
+            loop.stop_soon()
+            message = f"unclosed {self._class_name}; call close(), or reuse one client"
+            warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
+
     def close(self) -> None:
         if sys.is_finalizing():
             return  # The loop's thread has already been stopped; see `connection`.
         self._closed = True
+        if (loop := self._own_loop()) is not None:
+            loop.stop()
+
+    def _own_loop(self) -> LoopThread | None:
         connection = self.connections.get(os.getpid())
-        if (
-            connection is not None
-            and not connection.is_borrowed
-            and isinstance(connection.portal, LoopThread)
-        ):
-            connection.portal.stop()
+        portal = None if connection is None or connection.is_borrowed else connection.portal
+        return portal if isinstance(portal, LoopThread) else None
 
     def connection(self) -> _Connection[Client]:
         """Return this process's running client, starting it if necessary.
@@ -106,10 +119,16 @@ class ThreadBackend(Backend, Generic[Client]):
     def _open(self, process: int) -> _Connection[Client]:
         """Start the loop, unless another thread or greenlet has just done so."""
         made = self._make()
+        backend = backend_of(made) if isinstance(made, client.InventoryClient) else None
+        # The loop must not refer to `self`, which could then never be collected.
         loop = LoopThread(
-            made, self._event_loop, on_end=lambda: self.connections.pop(process, None)
+            made,
+            self._event_loop,
+            on_end=partial(self.connections.pop, process, None),
+            driver=None if backend is None else partial(getattr, backend, "driver"),
         )
-        connection = self.connections.setdefault(process, _Connection(loop, made))
+        direct = None if backend is None else DirectCalls(backend, loop)
+        connection = self.connections.setdefault(process, _Connection(loop, made, direct=direct))
         if connection.portal is loop:
             loop.start()
             if self._closed:
@@ -123,14 +142,17 @@ class ThreadBackend(Backend, Generic[Client]):
 
     async def send(self, call: Call[T], timeout: float | None) -> T:
         connection = self.connection()
-        backend = backend_of(connection.client)
         try:
-            return connection.portal.call(backend.send, call, timeout)
+            if (direct := connection.direct) is not None:
+                return await direct.backend.send(call, timeout, direct)
+            return connection.portal.call(backend_of(connection.client).send, call, timeout)
         except DistinvError:
             raise
         except BaseException:  # Ctrl-C, or a timeout from gevent or a task queue.
             if call.idempotency_key:
-                _leave_in_doubt(connection, backend.attempts, call.idempotency_key)
+                _leave_in_doubt(
+                    connection, backend_of(connection.client).attempts, call.idempotency_key
+                )
             raise
 
     async def begin(self, call: Call[Any], timeout: float | None) -> Any:
@@ -143,6 +165,8 @@ class ThreadBackend(Backend, Generic[Client]):
         return self.call(lambda client: backend_of(client).resolve(key, timeout))
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
+        if (direct := self.connection().direct) is not None:
+            return await direct.query(prepared)
         return self.call(lambda client: backend_of(client).query(prepared))
 
     async def next_history(self, watch: Watch) -> History:
@@ -212,11 +236,13 @@ class InventoryClient(Threaded[client.InventoryClient]):
 
     The client connects on its first call in each process, so you can create it at import time,
     before a server forks its workers. Use it as a context manager or call `close`. It is also safe
-    to exit without closing it.
+    to exit without closing it. A client that is garbage collected closes itself, and emits a
+    `ResourceWarning`.
 
     Args:
         backend: Event loop for the client's background thread, "asyncio" or "trio". Under gevent,
-            asyncio is always used. All other arguments are those of `distinv.InventoryClient`.
+            asyncio is always used. With trio, calls are slower, because they all run in that
+            thread. All other arguments are those of `distinv.InventoryClient`.
 
     Raises:
         ConfigError: An argument is invalid, or the key cannot be read.
@@ -294,12 +320,14 @@ class InventoryClient(Threaded[client.InventoryClient]):
         return connection.portal.call(connection.client.counters)
 
 
-def borrow(entered: client.InventoryClient, portal: LoopThread | BlockingPortal) -> InventoryClient:
+def borrow(
+    entered: client.InventoryClient, portal: LoopThread | BlockingPortal, owner: object = None
+) -> InventoryClient:
     """Return a blocking wrapper for a client that is already open in the loop of `portal`."""
     made = InventoryClient(backend_of(entered).cluster_name)
     backend = backend_of(made)
     backend.claims = backend_of(entered).claims
-    backend.connections[os.getpid()] = _Connection(portal, entered, is_borrowed=True)
+    backend.connections[os.getpid()] = _Connection(portal, entered, is_borrowed=True, owner=owner)
     return made
 
 

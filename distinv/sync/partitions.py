@@ -70,7 +70,7 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient]):
         is closed.
         """
         connection = self._backend.connection()
-        return tuple(borrow(each, connection.portal) for each in connection.client.partitions)
+        return tuple(borrow(each, connection.portal, self) for each in connection.client.partitions)
 
     def partition(self, sku: str) -> InventoryClient:
         """Return the client of the partition that owns `sku`.
@@ -78,7 +78,7 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient]):
         The returned client does not check SKUs, so pass it only those of its own partition.
         """
         connection = self._backend.connection()
-        return borrow(connection.client.partition(sku), connection.portal)
+        return borrow(connection.client.partition(sku), connection.portal, self)
 
     def split(self, lines: Lines) -> list[list[Line]]:
         """Split lines into groups, each of which belongs to a single partition."""

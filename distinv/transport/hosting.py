@@ -26,6 +26,7 @@ from distinv.transport.api import (
     TransportFactory,
     reliability_of,
 )
+from distinv.transport.lines import Line, lend_line
 
 LOGGER = logging.getLogger("distinv.transport")
 
@@ -137,6 +138,9 @@ class _HostedTransport:
             if self._host.failure is None:
                 raise
         raise self._host.failure
+
+    def lend_line(self, address: Address) -> Line | None:
+        return lend_line(self._plugin, address)
 
     async def probe(self, address: Address) -> bool:
         return await self._plugin.probe(address)

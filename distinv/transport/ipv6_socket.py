@@ -16,6 +16,7 @@ from distinv.config import SECOND, Limits, Network
 from distinv.transport.api import Address, Datagram
 from distinv.transport.group_socket import ipv6_group_zone
 from distinv.transport.interfaces import ipv6_zones
+from distinv.transport.lines import reraise_alarm
 from distinv.transport.reply_source import ANCILLARY_BYTES, reply_sources
 from distinv.transport.sockets import from_sockaddr, prefer_stable_source, to_sockaddr
 
@@ -62,6 +63,7 @@ class Ipv6Socket:
             except BlockingIOError:
                 raise
             except OSError:
+                reraise_alarm()
                 del self._sources.by_peer[address]  # The machine may have lost that address.
         self.socket.sendto(data, destination)
 
@@ -83,11 +85,11 @@ class Ipv6Socket:
             self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_IF, index)
             self._multicast_index = index
 
-    def drain(self) -> list[Datagram]:
+    def drain(self, count: int = _BATCH) -> list[Datagram]:
         """Return the waiting datagrams, and record the local address at which each arrived."""
         self._expire_caches()
         batch: list[Datagram] = []
-        for _ in range(_BATCH):
+        for _ in range(count):
             try:
                 if self._sources is None:
                     size, sender = self.socket.recvfrom_into(self._buffer)
@@ -98,6 +100,7 @@ class Ipv6Socket:
             except BlockingIOError:
                 break
             except OSError:
+                reraise_alarm()
                 continue  # This ICMP error was for an earlier send, and is now cleared.
             address = self._senders.get(sender)
             if address is None:

@@ -142,6 +142,14 @@ class TcpTransport:
         for connection, group in grouped.items():
             connection.send(group)
 
+    def lend_line(self, address: Address) -> Connection | None:
+        """See `distinv.transport.lines`."""
+        connection = self._dialed.get(address)
+        if connection is None or connection.source is None or connection.needs_loop or self.ready:
+            return None
+        connection.is_lent = True
+        return connection
+
     def _connection_to(self, address: Address) -> Connection | None:
         if type(address) is Accepted:
             connection = self._accepted.get(address.serial)

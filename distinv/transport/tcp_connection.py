@@ -19,6 +19,7 @@ from attrs import define
 
 from distinv._util.eventloop import Alarm, SocketReader
 from distinv.transport.api import Address, Datagram
+from distinv.transport.lines import reraise_alarm
 
 MAGIC = b"distinv\x01"
 """Start of the greeting. The sender's listening port follows in two bytes, or 0 if it has none."""
@@ -77,6 +78,9 @@ class Connection:
         self.source: Address | None = None
         """The source address of received datagrams, or None until the greeting has arrived."""
         self.closed = False
+        self.descriptor = -1
+        self.is_lent = False
+        """Whether another thread uses the connection as a `Line`, and must not wake its tasks."""
         self.quiet_ticks = 0
         """Number of ticks since data last arrived."""
         self.unanswered_ticks = 0
@@ -105,7 +109,8 @@ class Connection:
                 self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
         self.closed, self._socket = True, None
         self._output.clear()
-        self.scope.cancel()
+        if not self.is_lent:
+            self.scope.cancel()
 
     async def run(self, connected: socket.socket) -> None:
         """Transfer data until the connection ends, and then close the socket."""
@@ -114,7 +119,7 @@ class Connection:
             with suppress(OSError):  # Some systems fail here if the connection was already reset.
                 connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             connected.setblocking(False)
-            self._socket, self.quiet_ticks = connected, 0
+            self._socket, self.descriptor, self.quiet_ticks = connected, connected.fileno(), 0
             if self._dialed:
                 queued, self._output = self._output, bytearray()
                 self._write(self._greeting() + queued)
@@ -146,6 +151,26 @@ class Connection:
             if 0 < self.patience_ticks < self.unanswered_ticks:
                 self._shared.stats.stalled += 1
                 self.close(reset=True)
+
+    # --- the `Line` interface -------------------------------------------------------------------
+
+    @property
+    def needs_loop(self) -> bool:
+        return self.closed or self._paused or bool(self._output)
+
+    def receive(self, source: Address) -> list[Datagram]:
+        batch: list[Datagram] = []
+        if (connected := self._socket) is not None:
+            self._read(connected)
+            self.take_untrusted(batch, READ_BYTES)
+        return [(data, source) for data, _ in batch]
+
+    def take_back(self, *, is_damaged: bool) -> None:
+        self.is_lent = False
+        if is_damaged or self.closed:
+            self.close()
+        elif self._output:
+            self._has_output.ring()
 
     # --- sending --------------------------------------------------------------------------------
 
@@ -179,7 +204,8 @@ class Connection:
         sent = 0 if self._output else self._write_some(data)
         if sent < len(data) and not self.closed:
             self._output += memoryview(data)[sent:]
-            self._has_output.ring()
+            if not self.is_lent:
+                self._has_output.ring()
 
     def _write_some(self, data: bytes | bytearray) -> int:
         if self._socket is not None:
@@ -188,6 +214,7 @@ class Connection:
             except BlockingIOError:
                 pass
             except OSError:
+                reraise_alarm()
                 self.close()
         return 0
 
@@ -208,6 +235,7 @@ class Connection:
         except BlockingIOError:
             return False
         except OSError:
+            reraise_alarm()
             size = 0
         if not size:
             self.close()
@@ -222,7 +250,8 @@ class Connection:
             self._input = b""
             return False
         self._owes_response = True
-        self._shared.on_input(self)
+        if not self.is_lent:
+            self._shared.on_input(self)
         return len(data) >= _INPUT_BYTES_MAX
 
     def _take_greeting_untrusted(self) -> bool:

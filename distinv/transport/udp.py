@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address
+from itertools import repeat
 
 import anyio
 import anyio.lowlevel
@@ -30,6 +31,7 @@ from distinv.transport.buffers import fit_datagrams, request_buffer
 from distinv.transport.group_socket import GroupSocket, join, set_multicast_interface
 from distinv.transport.interfaces import ipv6_interfaces
 from distinv.transport.ipv6_socket import Ipv6Socket
+from distinv.transport.lines import reraise_alarm
 from distinv.transport.reply_source import ANCILLARY_BYTES, Ancillary, reply_sources
 from distinv.transport.resolve import is_loopback
 from distinv.transport.sockets import (
@@ -129,6 +131,7 @@ class UdpTransport:
             except BlockingIOError:
                 stats.dropped_full += 1
             except _NOT_AN_ADDRESS:
+                reraise_alarm()
                 stats.dropped_failed += 1
                 if _is_group(host):
                     self._renew_group_interface()
@@ -147,6 +150,7 @@ class UdpTransport:
         except BlockingIOError:
             raise
         except OSError:
+            reraise_alarm()
             # The machine may have lost this source address. The peer's next datagram updates it.
             assert self._sources is not None
             self._sources.by_peer.pop(address, None)
@@ -158,28 +162,36 @@ class UdpTransport:
         self.stats.received += len(batch)
         return batch
 
-    def _drain(self) -> list[Datagram]:
+    def lend_line(self, address: Address) -> _UdpLine:
+        """See `distinv.transport.lines`."""
+        if ":" in address[0] and self._ipv6 is not None:
+            return _UdpLine(self, address, self._ipv6.socket.fileno(), self._ipv6.drain)
+        drain = self._drain if self._sources is None else self._drain_with_pktinfo
+        return _UdpLine(self, address, self._socket.fileno(), drain)
+
+    def _drain(self, count: int = _BATCH) -> list[Datagram]:
         # For large datagrams, reading into one buffer and copying the data out costs a tenth as
         # much as recvfrom(), which allocates the maximum size each time and then shrinks it.
         batch: list[Datagram] = []
-        for _ in range(_BATCH):
+        for _ in range(count):
             try:
                 size, address = self._socket.recvfrom_into(self._buffer)
             except BlockingIOError:
                 break
             except OSError:
+                reraise_alarm()
                 continue  # This ICMP error was for an earlier send, and is now cleared.
             batch.append((bytes(self._view[:size]), address))
         return batch
 
-    def _drain_with_pktinfo(self) -> list[Datagram]:
+    def _drain_with_pktinfo(self, count: int = _BATCH) -> list[Datagram]:
         """Like `_drain`, but also record the local address at which each datagram arrived.
 
         This adds about a microsecond to each receive and to each reply.
         """
         assert self._sources is not None
         batch: list[Datagram] = []
-        for _ in range(_BATCH):
+        for _ in range(count):
             try:
                 size, ancillary, _, address = self._socket.recvmsg_into(
                     (self._buffer,), ANCILLARY_BYTES
@@ -187,6 +199,7 @@ class UdpTransport:
             except BlockingIOError:
                 break
             except OSError:
+                reraise_alarm()
                 continue
             self._sources.note(address, ancillary)
             batch.append((bytes(self._view[:size]), address))
@@ -238,6 +251,26 @@ class UdpTransport:
             for each in self._sockets:
                 each.close()
         await anyio.lowlevel.checkpoint()
+
+
+@define
+class _UdpLine:
+    transport: UdpTransport
+    address: Address
+    descriptor: int
+    drain: Callable[[int], list[Datagram]]
+    needs_loop: bool = False
+
+    def send(self, datagrams: list[bytes]) -> None:
+        self.transport.send(zip(repeat(self.address), datagrams))
+
+    def receive(self, source: Address) -> list[Datagram]:
+        batch = self.drain(1)
+        self.transport.stats.received += len(batch)
+        return batch
+
+    def take_back(self, *, is_damaged: bool) -> None:
+        """Do nothing, because an interruption can only lose a datagram."""
 
 
 async def open_udp(context: TransportContext) -> UdpTransport:

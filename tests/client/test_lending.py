@@ -1,0 +1,219 @@
+"""Blocking calls on the caller's thread: interruptions, other threads, and dropped clients."""
+
+from __future__ import annotations
+
+import gc
+import os
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from pathlib import Path
+from types import FrameType
+from typing import Any
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+from attrs import evolve
+from sweeps import sweep
+
+from distinv import Cluster, sync
+from distinv.client import attempts, lending
+from distinv.errors import InsufficientStock, InvalidRequest, OutcomeUnknown
+from distinv.testing.cluster import quick
+from distinv.testing.ports import free_port
+from distinv.transport.api import Address
+from distinv.transport.udp import UdpTransport
+
+STOCK = 100_000
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[Address]:
+    config = evolve(quick(), network=evolve(quick().network, beacon_port=free_port()))
+    cluster = Cluster("shop", data_dir=tmp_path, expect=1, bind="127.0.0.1:0", config=config)
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(cluster):
+        portal.call(cluster.ready)
+        yield cluster.address
+
+
+@pytest.fixture(params=["udp", "tcp", "fallback"])
+def client(
+    server: Address, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[sync.InventoryClient]:
+    transport = request.param
+    if transport == "fallback":
+        transport = None
+        monkeypatch.setattr(UdpTransport, "send", lambda *_: None)
+    monkeypatch.setenv("PYTHONASYNCIODEBUG", "1")  # Detects the use of the loop from a caller.
+    with sync.InventoryClient("shop", servers=[server], transport=transport) as made:
+        made.put_item("MUG")
+        made.receive({"MUG": STOCK})
+        yield made
+
+
+def trace(call: Callable[[], object], on_step: Callable[[str], None]) -> None:
+    """Run `call`, and report the points where Python runs signal handlers, by function name."""
+
+    def profile(frame: FrameType, event: str, argument: Any) -> None:
+        if event in ("call", "c_return") and frame.f_globals["__name__"].startswith("distinv."):
+            on_step(frame.f_code.co_qualname)
+
+    gc.disable()  # A finalizer would swallow an interruption.
+    sys.setprofile(profile)
+    try:
+        call()
+    finally:
+        sys.setprofile(None)
+        gc.enable()
+
+
+def direct_steps(call: Callable[[], object]) -> list[str]:
+    """Repeat a call until it completes without waking the loop, and return its steps."""
+    for _ in range(200):
+        steps: list[str] = []
+        trace(call, steps.append)
+        if "LoopThread._wake_up" not in steps:
+            return steps
+    raise AssertionError("every call needed the event loop")
+
+
+def interrupt_in(function: str, call: Callable[[], object], handler: Callable[[], object]) -> int:
+    """Repeat a call until `handler` has run inside `function`. Return the number of calls."""
+    handlers = [handler]
+
+    def on_step(name: str) -> None:
+        if name == function and handlers:
+            handlers.pop()()
+
+    for calls in range(1, 200):
+        with suppress(KeyboardInterrupt):
+            trace(call, on_step)
+        if not handlers:
+            return calls
+    raise AssertionError(f"{function} never ran on this thread")
+
+
+def press_ctrl_c() -> None:
+    raise KeyboardInterrupt
+
+
+def test_calls_run_on_the_callers_thread(client: sync.InventoryClient) -> None:
+    def oversell() -> None:
+        with pytest.raises(InsufficientStock):
+            client.ship({"MUG": 2 * STOCK}, idempotency_key="too many")
+
+    assert "CommandStream.reply" in direct_steps(lambda: client.ship({"MUG": 1}))
+    assert "CommandStream.reply" in direct_steps(oversell)
+    with pytest.raises(InvalidRequest, match="timeout"):
+        client.available("MUG", timeout=0)
+    sync.LiveStock(client).wait()
+    assert "Reads.answer" in direct_steps(lambda: client.available("MUG"))
+
+
+@pytest.mark.parametrize("first", sweep(list(range(16)), default=1))
+def test_ctrl_c_at_any_point_keeps_outcomes_truthful(
+    client: sync.InventoryClient, first: int
+) -> None:
+    keys = (f"order {os.urandom(8).hex()}" for _ in count())
+    steps = direct_steps(lambda: client.ship({"MUG": 1}, idempotency_key=next(keys)))
+    left, in_flight = client.available("MUG"), attempts._TABLE.in_flight
+
+    def count_down(remaining: Iterator[int], name: str) -> None:
+        if not next(remaining):
+            press_ctrl_c()
+
+    for step, key in zip(range(first, len(steps), 16), keys, strict=False):
+        direct_steps(lambda: client.available("MUG"))
+        ship = partial(client.ship, {"MUG": 1}, idempotency_key=key)
+        with suppress(KeyboardInterrupt):
+            trace(ship, partial(count_down, count(step, -1)))
+        later = client.ship({"MUG": 10})
+        found = client.resolve(key)
+        assert later.levels[0].on_hand == left - 10 - (found is not None), steps[step]
+        assert ship().replayed == (found is not None)
+        left -= 11
+    assert client.available("MUG") == left
+    assert attempts._TABLE.in_flight == in_flight
+    assert not client.warnings
+
+
+def test_interrupted_command_without_key_is_applied_once_and_watches_continue(
+    client: sync.InventoryClient,
+) -> None:
+    stock, sold = sync.LiveStock(client), 0
+    stock.wait()
+    for function in ("Endpoint.flush", "Lender._wait", "OpenCalls.finish"):
+        sold += interrupt_in(function, lambda: client.ship({"MUG": 1}), press_ctrl_c)
+        interrupt_in(function, lambda: client.available("MUG"), press_ctrl_c)
+        stock.wait(client.put_item(function).version)
+        assert stock.available("MUG") == STOCK - sold
+
+
+def test_timeout_from_signal_handler_is_not_taken_for_a_network_error(
+    client: sync.InventoryClient,
+) -> None:
+    def profile(frame: FrameType, event: str, function: Any) -> None:
+        if event == "c_return" and function.__name__.startswith("recv"):
+            raise TimeoutError("alarm")
+
+    sys.setprofile(profile)
+    try:
+        with pytest.raises(TimeoutError, match="alarm"):
+            all(client.available("MUG") for _ in range(200))
+    finally:
+        sys.setprofile(None)
+    assert client.available("MUG") == STOCK
+
+
+@pytest.mark.parametrize("function", ["_Table.enter", "Endpoint.flush", "OpenCalls.finish"])
+def test_signal_handler_can_call_the_client_that_it_interrupts(
+    client: sync.InventoryClient, function: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lending, "_NAPS_PER_TURN", 1)
+    monkeypatch.setattr(lending, "_NAPS_MAX", 3)
+
+    def ship() -> None:
+        client.ship({"MUG": 1}, idempotency_key=os.urandom(8).hex())
+
+    sold = interrupt_in(function, ship, lambda: (client.resolve("unused"), ship())) + 1
+    assert client.available("MUG") == STOCK - sold
+
+
+def test_closing_during_a_sent_command_leaves_its_outcome_unknown(
+    client: sync.InventoryClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lending, "_NAPS_PER_TURN", 1)
+    monkeypatch.setattr(lending, "_NAPS_MAX", 3)
+    with pytest.raises(OutcomeUnknown):
+        interrupt_in("Lender._wait", lambda: client.ship({"MUG": 1}), client.close)
+
+
+def test_threads_that_share_a_client_get_their_own_results(client: sync.InventoryClient) -> None:
+    def sell(thread: int) -> list[int]:
+        client.put_item(sku := f"item {thread}")
+        return [client.receive({sku: thread}).levels[0].on_hand for _ in range(20)]
+
+    with ThreadPoolExecutor(3) as pool:
+        for thread, seen in enumerate(pool.map(sell, (1, 2, 3)), 1):
+            assert seen == [thread * each for each in range(1, 21)]
+
+
+@pytest.mark.parametrize("is_partitioned", [False, True])
+def test_dropped_client_warns_and_ends_its_thread(server: Address, is_partitioned: bool) -> None:
+    before = set(threading.enumerate())
+    if is_partitioned:  # The client of a partition keeps its parent open.
+        dropped = sync.PartitionedClient(["shop"], servers=[server]).partitions[0]
+    else:
+        dropped = sync.InventoryClient("shop", servers=[server])
+    sync.LiveStock(dropped).wait()
+    (thread,) = [
+        each for each in {*threading.enumerate()} - before if each.name == "distinv client"
+    ]
+    with pytest.warns(ResourceWarning, match="unclosed .*Client"):
+        del dropped
+    thread.join(30)
+    assert not thread.is_alive()
