@@ -39,10 +39,11 @@ class Timing:
 
     heartbeat_us: int = 50 * MILLISECOND
     """Maximum interval between a leader's heartbeats."""
-    append_hold_us: int = 10 * MILLISECOND
+    append_hold_us: int = 40 * MILLISECOND
     """Maximum time that a busy leader collects entries for a follower that no quorum needs.
 
-    With 0, every follower gets every entry at once.
+    A commit waits at most a quarter of this time for a fast follower that has failed. With 0,
+    every follower gets every entry at once.
     """
     suspect_floor_us: int = 300 * MILLISECOND
     """Minimum time that a server must be silent before it is suspected to have failed (six

@@ -154,8 +154,12 @@ class Leader:
         if self._follower_reads or self.transferring:
             self.pacer.release()
         if self.reads.waiting and self.reads.next_round(node.now, node.timing.read_round_us):
-            self._send_heartbeats()
-            self._confirm_reads()
+            if self.reads.fastest is None:
+                self._send_heartbeats()
+            for peer in self.reads.fastest or ():
+                node.send(peer, self._heartbeat())
+            if len(node.voters) == 1:
+                self._confirm_reads()
 
     def _append_batches(self) -> None:
         limits = self._node.limits
@@ -549,7 +553,7 @@ class Leader:
     def deadline(self) -> int | None:
         at = min(self._heartbeat_at, self._next_check_at, self.changes.deadline())
         read = self.reads.deadline(self._node.timing.read_round_us)
-        for due in (read, self.transfer.until, self.pacer.release_at):
+        for due in (read, self.transfer.until, self.pacer.check_at):
             if due is not None and due < at:
                 at = due
         return at
@@ -564,8 +568,8 @@ class Leader:
         check_due = node.now >= min(self._next_check_at, self._heartbeat_at)
         if check_due:
             self._next_check_at = node.now + node.timing.heartbeat_us
-        if self.pacer.release_at is not None and node.now >= self.pacer.release_at:
-            self.pacer.release()
+        if self.pacer.check_at is not None and node.now >= self.pacer.check_at:
+            self.pacer.on_time()
         if not self._hears_quorum():
             node.log_message("lost contact with a quorum; stepping down", "warning")
             node.become_follower(None, self.ballot)

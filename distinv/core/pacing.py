@@ -10,8 +10,8 @@ the entries are held back from the rest. This happens only if the previous perio
 Invariants:
 
 1. A streaming follower is sent every entry, in order, at most `append_hold_us` after it is
-   appended. If a fast follower fails or slows down, a commit thus waits at most that much longer,
-   and the next period chooses another follower.
+   appended. If a held entry is not committed within a quarter of that time, a fast follower has
+   failed or slowed down. The period then ends early, and the next one chooses again.
 2. Only entries with commands are held back, and none while a follower waits for a read index or
    leadership is being transferred. Nothing is held back from a multicast strategy, which sends one
    stream to all followers.
@@ -33,6 +33,7 @@ from distinv.wire.messages import Append
 
 _BUSY_ENTRIES = 4
 """Number of entries that make a period busy. With fewer, a batch would save next to nothing."""
+_PATIENCE_DIVISOR = 4
 
 
 class Pacer:
@@ -47,10 +48,11 @@ class Pacer:
         self._was_busy = False
         self._spare: list[NodeId] = []
         """The followers from which `_held` is held back."""
-        self._held: list[Append] = []
+        self._held: list[tuple[int, Append]] = []
+        """The messages that are held back, each with the time of its entry."""
         self._held_bytes = 0
-        self.release_at: int | None = None
-        """Time at which to call `release`, or None if nothing is held back."""
+        self.check_at: int | None = None
+        """Time at which to call `on_time`, or None if nothing is held back."""
 
     def send(self, message: Append) -> None:
         """Send the `Append` of one new entry."""
@@ -66,20 +68,30 @@ class Pacer:
             self._spare = self._not_needed()
         if self._spare:
             if not self._held:
-                self.release_at = node.now + node.timing.append_hold_us
+                self.check_at = node.now + node.timing.append_hold_us // _PATIENCE_DIVISOR
                 node.on_earlier_deadline()
-            self._held.append(message)
+            self._held.append((node.now, message))
             self._held_bytes += len(entry.payload)
         self._multicast(message, to_spare=False)
+
+    def on_time(self) -> None:
+        """End the period if the held entries are too old, or if a commit is overdue."""
+        node, hold_us = self._node, self._node.timing.append_hold_us
+        waiting = (at for at, each in self._held if each.previous.index >= node.commit)
+        overdue_at = next(waiting, node.now) + hold_us // _PATIENCE_DIVISOR
+        self.check_at = min(overdue_at, self._held[0][0] + hold_us)
+        if node.now >= self.check_at:
+            self.release()
+            self._period_ends_at = min(self._period_ends_at, node.now)
 
     def release(self) -> None:
         """Send the entries that are held back, in one message."""
         if self._held:
-            first, last = self._held[0], self._held[-1]
-            entries = tuple([each.entries[0] for each in self._held])
+            first, last = self._held[0][1], self._held[-1][1]
+            entries = tuple([each.entries[0] for _, each in self._held])
             message = Append(first.ballot, first.previous, entries, self._node.commit, last.round)
             self._multicast(message, to_spare=True)
-            self._spare, self._held, self._held_bytes, self.release_at = [], [], 0, None
+            self._spare, self._held, self._held_bytes, self.check_at = [], [], 0, None
 
     def _may_hold(self, entry: Entry) -> bool:
         node, size = self._node, self._held_bytes + len(entry.payload)

@@ -43,7 +43,7 @@ class Protocols:
 
     def note(self, server: NodeId, reported: ReportedVersion, voters: Container[NodeId]) -> None:
         heard = self.heard
-        heard[server] = reported if reported.name else reported._replace(name=self.of(server).name)
+        heard[server] = reported
         if len(heard) > self._servers_max:
             del heard[min(heard, key=lambda each: (each in voters, heard[each].at))]
 

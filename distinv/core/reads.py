@@ -4,6 +4,9 @@ The leader notes its commit index, confirms its leadership with a heartbeat roun
 after* the read arrived, and then serves the read. A follower requests such an index from the
 leader. Its requests are numbered, and a response serves only the reads that were already waiting
 when the matching request was sent.
+
+Frequent rounds go only to the followers that confirmed the last round sent to all. An overdue round
+is repeated to all. Safety does not depend on the choice, because the network may lose any message.
 """
 
 from __future__ import annotations
@@ -16,6 +19,8 @@ from attrs import define
 from distinv.core.quorum import VoterSets, quorum_value
 from distinv.entry import NodeId
 
+_CHOICE_INTERVALS = 4
+"""Number of retry intervals after which all followers are asked again, to find the fastest."""
 _DOUBLINGS_MAX = 4
 _IN_FLIGHT_MAX = 16
 """Maximum number of unanswered requests. With backoff, this many retries cover about two
@@ -39,6 +44,9 @@ class ReadRounds:
         self._sent_at = 0
         self._confirmed = 0
         self._fresh = False
+        self.fastest: list[NodeId] | None = None
+        """The followers that were the first to confirm a round sent to all, or None to ask all."""
+        self._chosen_at = 0
 
     def add(self, request_id: int, commit: int) -> None:
         """Queue a read. Only a round that starts after this call can confirm it."""
@@ -52,6 +60,8 @@ class ReadRounds:
         in_progress = self.round > self._confirmed
         if in_progress and now - self._sent_at < interval_us:
             return False
+        if in_progress or now - self._chosen_at >= _CHOICE_INTERVALS * interval_us:
+            self.fastest, self._chosen_at = None, now
         if self._fresh:
             self.round += 1
             self._fresh = False
@@ -78,6 +88,8 @@ class ReadRounds:
             return None
         confirmed = quorum_value(sets, {**rounds, self_id: self.round})
         self._confirmed = max(self._confirmed, confirmed)
+        if self.fastest is None and confirmed == self.round:
+            self.fastest = [peer for peer, each in rounds.items() if each == confirmed]
         request_ids: list[int] = []
         index = 0
         while self.waiting and self.waiting[0].round <= confirmed:

@@ -239,9 +239,10 @@ class Replica(Sequencer):
 
     def note_protocol(self, server: NodeId, protocol: int, name: str = "") -> bool:
         """Record a peer's newest protocol version, and return whether it changed."""
-        before = self.protocols.of(server).protocol
-        self.protocols.note(server, ReportedVersion(protocol, name, self.now), self.voters)
-        return protocol != before
+        before = self.protocols.of(server)
+        reported = ReportedVersion(protocol, name or before.name, self.now)
+        self.protocols.note(server, reported, self.voters)
+        return protocol != before.protocol
 
     def refresh_voters(self) -> None:
         """Refresh the voter sets after the voter entries or the commit index changed."""

@@ -281,8 +281,10 @@ class Sequencer(ABC):
     @property
     def stalled(self) -> bool:
         """Whether the current write is so unusually slow that the disk may be dead."""
-        unusual_us = max(self.timing.disk_stall_us, 3 * self.durability.slowest_us)
-        return self.durability.oldest_write_us(self.now) > min(unusual_us, self.dead_disk_us)
+        lasts_us = self.durability.oldest_write_us(self.now)
+        return lasts_us > self.timing.disk_stall_us and (
+            lasts_us > min(3 * self.durability.slowest_us, self.dead_disk_us)
+        )
 
     @property
     def dead_disk_us(self) -> int:

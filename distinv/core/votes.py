@@ -32,12 +32,12 @@ def on_pre_vote(node: Replica, source: NodeId, message: PreVote) -> None:
 def reconsider_pre_vote(node: Replica) -> None:
     """Answer a recently denied pre-vote again, because this server has now lost its leader too.
 
-    A follower that gets entries in batches (`pacing.py`) notices a failure before the others do.
+    A follower that no quorum needs (`pacing.py`, `reads.py`) notices a failure before the others.
     Its campaign would otherwise stand still until its next retry.
     """
     if node.denied_pre_vote is not None:
         source, message, denied_at = node.denied_pre_vote
-        if node.now - denied_at <= node.timing.append_hold_us:
+        if node.now - denied_at <= node.timing.heartbeat_us:
             on_pre_vote(node, source, message)
 
 

@@ -11,7 +11,7 @@ from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.election.bully import Bully
 from distinv.entry import Ballot, NodeId
-from distinv.wire.messages import Append, AppendMismatch, PreVote, PreVoteReply
+from distinv.wire.messages import Append, AppendMismatch, Heartbeat, PreVote, PreVoteReply
 
 HOLD_US = Timing().append_hold_us
 ROUND_TRIP_US = 300
@@ -36,7 +36,7 @@ def busy(cluster: CoreCluster, spare: int = 3) -> Server:
     """Elect server 1, and return it while it holds entries back from the server `spare`."""
     cluster[spare].sync_us += 10
     leader = cluster.elect(1)
-    cluster.run(20)
+    cluster.run(2 * HOLD_US // MS)
     sell(cluster, leader, PERIOD + 5)
     assert cluster[spare].node.log.last_index == leader.node.log.last_index - 4
     return leader
@@ -48,11 +48,11 @@ def test_only_a_quorum_gets_one_message_per_entry(voters: int, learners: int) ->
     leader = cluster.elect(1)
     cluster.settle()
     cluster.sent.clear()
-    assert max(sell(cluster, leader, 200)) <= ROUND_TRIP_US + 10
+    assert max(sell(cluster, leader, 7 * PERIOD)) <= ROUND_TRIP_US + 10
     cluster.settle()
     sent = [cluster.messages(Append, to=peer) for peer in range(2, voters + learners + 1)]
-    assert [sum(len(each.entries) for each in one) for one in sent] == [200] * len(sent)
-    assert sum(len(one) > 110 for one in sent) == voters // 2
+    assert [sum(len(each.entries) for each in one) for one in sent] == [7 * PERIOD] * len(sent)
+    assert sum(len(one) > 3.5 * PERIOD for one in sent) == voters // 2
     assert not cluster.messages(AppendMismatch)
 
 
@@ -64,7 +64,7 @@ def test_nothing_is_held_back_once_a_multicast_strategy_is_used() -> None:
     assert cluster[3].node.log.last_index == leader.node.log.last_index
 
 
-@pytest.mark.parametrize("pause_ms", [4, 30])
+@pytest.mark.parametrize("pause_ms", [16, 120])
 def test_light_load_holds_nothing_back(pause_ms: int) -> None:
     cluster = CoreCluster()
     leader = cluster.elect(1)
@@ -72,6 +72,15 @@ def test_light_load_holds_nothing_back(pause_ms: int) -> None:
         cluster.run(pause_ms)
         sell(cluster, leader)
         assert len({each.node.log.last_index for each in cluster.servers.values()}) == 1
+
+
+def test_two_hundred_orders_a_second_are_batched() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    for _ in range(24):
+        cluster.run(5)
+        sell(cluster, leader)
+    assert max(len(each.entries) for each in cluster.messages(Append)) >= 6
 
 
 def test_nothing_is_held_back_after_a_pause() -> None:
@@ -101,7 +110,7 @@ def test_death_of_the_fast_follower_delays_one_commit() -> None:
     leader = busy(cluster)
     cluster[2].crash()
     first, *later = sell(cluster, leader, 100)
-    assert first <= HOLD_US + 2 * ROUND_TRIP_US
+    assert first <= HOLD_US // 4 + 2 * ROUND_TRIP_US
     assert max(later) < 2 * ROUND_TRIP_US
 
 
@@ -146,7 +155,7 @@ def test_stopping_leader_sends_the_held_entries() -> None:
 
 def test_batch_is_limited_in_size() -> None:
     cluster = CoreCluster(limits=Limits(pull_bytes=100))
-    sell(cluster, cluster.elect(1), 100)
+    sell(cluster, cluster.elect(1), 3 * PERIOD)
     sizes = [[len(entry.payload) for entry in each.entries] for each in cluster.messages(Append)]
     assert max(map(len, sizes)) > 1
     assert max(map(sum, sizes)) <= 100
@@ -156,7 +165,7 @@ def failover_us(hold_us: int, spare: int, sales: int) -> int:
     cluster = CoreCluster(election=Bully, timing=Timing(append_hold_us=hold_us))
     cluster[spare].sync_us += 10
     leader = cluster.elect(1)
-    cluster.run(20)
+    cluster.run(2 * HOLD_US // MS)
     sell(cluster, leader, PERIOD + sales)
     committed, began = cluster.numbers(), cluster.now
     leader.crash()
@@ -166,7 +175,7 @@ def failover_us(hold_us: int, spare: int, sales: int) -> int:
 
 
 @pytest.mark.parametrize("spare", [2, 3])
-@pytest.mark.parametrize("sales", [5, 25, 33])
+@pytest.mark.parametrize("sales", [5, 100, PERIOD - 1])
 def test_failover_takes_at_most_one_more_round_trip(spare: int, sales: int) -> None:
     # The spare follower last heard the leader earlier than the other, so it suspects the leader
     # first, and its pre-vote is denied. It must not have to wait for its next retry.
@@ -181,3 +190,39 @@ def test_old_pre_vote_is_not_answered_again() -> None:
     leader.crash()
     assert cluster.run(400, lambda: cluster[2].node.leader is None)
     assert [each.granted for each in cluster.messages(PreVoteReply, source=2)] == [False]
+
+
+# --- reads ----------------------------------------------------------------------------------------
+
+
+def read(cluster: CoreCluster, leader: Server, times: int) -> list[int]:
+    took = []
+    for _ in range(times):
+        began = cluster.now
+        leader.read(next(_NUMBERS))
+        assert cluster.run(1_000, lambda: not leader.node.role.reads.waiting)
+        took.append(cluster.now - began)
+    return took
+
+
+@pytest.mark.parametrize(("voters", "learners"), [(3, 0), (5, 0), (2, 1)])
+def test_only_a_quorum_confirms_each_read_and_all_get_heartbeats(voters, learners) -> None:
+    cluster = CoreCluster(voters, learners=learners)
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.sent.clear()
+    beats = sum(read(cluster, leader, 1_000)) // Timing().heartbeat_us
+    sent = [len(cluster.messages(Heartbeat, to=peer)) for peer in range(2, voters + learners + 1)]
+    assert sum(sent) < 1_000 * (voters // 2) + 50
+    assert min(sent) >= beats > 2
+
+
+def test_death_of_the_confirming_follower_delays_one_read() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    read(cluster, leader, 3)
+    (fastest,) = leader.node.role.reads.fastest
+    cluster[fastest].crash()
+    first, *later = read(cluster, leader, 20)
+    assert first <= Timing().read_round_us + ROUND_TRIP_US
+    assert max(later) <= ROUND_TRIP_US

@@ -181,10 +181,8 @@ def test_pending_vote_change_does_not_delay_reads() -> None:
     leader.change_vote(7, 4, votes=True)
     leader.change_vote(8, 5, votes=True)
     cluster.run(1)
-    began = cluster.now
     leader.read(100)
-    assert cluster.run(100, lambda: 100 in leader.ready)
-    assert cluster.now - began < 2 * MS
+    assert 100 in leader.ready
 
 
 def test_read_on_a_sole_voter_does_not_wait_for_learners() -> None:
@@ -196,7 +194,5 @@ def test_read_on_a_sole_voter_does_not_wait_for_learners() -> None:
     leader.change_vote(8, 3, votes=True)
     leader.read(99)
     cluster.run(1)
-    began = cluster.now
     leader.read(100)
-    assert cluster.run(100, lambda: 100 in leader.ready)
-    assert cluster.now - began < 2 * MS
+    assert 100 in leader.ready
