@@ -77,6 +77,12 @@ class Timing:
     """Time after which a candidate gives up if its log synchronization makes no progress."""
     disk_stall_us: int = 1 * SECOND
     """Time after which a leader steps down if a disk write has not completed."""
+    inline_sync_us: int = 5 * MILLISECOND
+    """The built-in journal is synced on the event loop while its average sync is this fast.
+
+    With 0, a thread does every sync. That is slower, but a disk that suddenly stalls then cannot
+    block the loop during a sync.
+    """
     autopilot_us: int = 1 * SECOND
     """Interval at which the leader reviews the voter set."""
     promote_after_us: int = 3 * SECOND

@@ -2,7 +2,7 @@
 
 A turn has three steps. First, it feeds pending input to the engine: completed writes, probe
 results, a bounded number of datagrams and expired timers. Second, it collects the engine's output,
-and passes the disk write to the storage thread and the datagrams to the transport. Third, it
+and passes the datagrams to the transport and the disk write to the storage. Third, it
 applies committed entries for a limited time and sends the replies. Disk writes and datagrams are
 therefore batched.
 
@@ -45,6 +45,7 @@ from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.events import SignOff
 from distinv.sharedlog.worker import LogWorker
 from distinv.storage.api import Storage
+from distinv.storage.journal import Journal
 from distinv.transport.api import Address, Datagram, GroupListener, Transport
 from distinv.wire.messages import StatusReply
 
@@ -208,9 +209,12 @@ class Driver:
             LOGGER.error("the server stopped because of an unhandled exception", exc_info=error)
 
     def _committer(self, storage: Storage) -> Committer:
-        kind = StorageInline if self._in_memory else StorageThread
-        measured = self._measurements
-        return kind(storage if measured is None else measured.timed(storage), self._committed.put)
+        commits = storage if self._measurements is None else self._measurements.timed(storage)
+        if self._in_memory:
+            return StorageInline(commits, self._committed.put)
+        # A plugin may rely on being called from the thread.
+        inline_us = self._timing.inline_sync_us if type(storage) is Journal else 0
+        return StorageThread(commits, self._committed.put, inline_us / SECOND)
 
     async def _close(self) -> None:
         await self._run_blocking(self._storage.close)
@@ -484,7 +488,8 @@ class Driver:
         self._deadline = engine.deadline()
         if self._flush_at is not None and self._flush_at < self._deadline:
             self._deadline = self._flush_at
-        if self._inbox or self._refused or (applier.waiting and not defers):
+        has_input = self._inbox or self._refused or self._committed.outcomes
+        if has_input or (applier.waiting and not defers):
             self._alarm.ring()
         else:
             self._alarm.set(max(0, self._deadline - monotonic_us()) / SECOND)
@@ -553,10 +558,11 @@ class Driver:
         self.engine.flush()
 
     def _execute(self, turn: Turn) -> None:
-        if turn.write is not None:
-            self._storage.submit(turn.write.write_id, turn.write.records)
         if turn.datagrams:
             self._transport.send(turn.datagrams)
+        write = turn.write
+        if write is not None and self._storage.submit(write.write_id, write.records):
+            self._committed.outcomes.append(write.write_id)
         for peer, address in turn.probes:
             if peer not in self._probing and len(self._probing) < self._limits.servers_max:
                 self._probing[peer] = None

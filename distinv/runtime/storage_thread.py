@@ -1,7 +1,8 @@
-"""The thread that runs a server's storage commits, so that a slow disk never blocks the loop.
+"""Runs a server's storage commits: on the loop while the disk is fast, and otherwise in a thread.
 
-Writes submitted during a sync share the next sync (group commit). The thread is independent of the
-event loop: it reports results through a callback, and `CommitSignal` then wakes the loop.
+Handing a write to a thread costs more than a fast sync, but a slow disk must not stop heartbeats.
+In the thread, writes submitted during a sync share the next sync (group commit). The thread reports
+results through a callback, and `CommitSignal` then wakes the loop.
 """
 
 from __future__ import annotations
@@ -22,6 +23,9 @@ from distinv.storage.api import Record
 _END: tuple[int, Sequence[Record]] = (0, ())
 _POLL_INTERVAL_S = 5.0
 """Interval between storage health checks. Each check commits an empty write."""
+_STALL_S = 0.05
+_DISTRUST_FACTOR = 400
+"""A disk that has stalled may do so again, so the thread takes over for this many times as long."""
 
 
 class Commits(Protocol):
@@ -33,7 +37,9 @@ class Commits(Protocol):
 class Committer(Protocol):
     """The interface through which a driver submits its writes."""
 
-    def submit(self, write_id: int, records: Sequence[Record]) -> None: ...
+    def submit(self, write_id: int, records: Sequence[Record]) -> bool:
+        """Start a write, and return whether it is already durable. If not, `done` reports it."""
+        ...
 
     def close(self) -> None: ...
 
@@ -42,28 +48,46 @@ class StorageThread:
     """Runs the commits of a recovered `storage` in order, in a thread.
 
     The thread calls `done` with the highest durable write id. After a failure, it calls `done` one
-    last time with the error. `done` must not block or raise.
+    last time with the error. `done` must not block or raise. While commits take less than
+    `inline_s`, `submit` runs them itself.
     """
 
-    __slots__ = ("_done", "_is_over", "_queue", "_storage", "_thread")
-
-    def __init__(self, storage: Commits, done: Callable[[int | StorageError], None]) -> None:
+    def __init__(
+        self, storage: Commits, done: Callable[[int | StorageError], None], inline_s: float = 0
+    ) -> None:
         self._storage = storage
         self._done = done
+        self._inline_s = inline_s
+        self._average_s = inline_s
+        """Moving average of the commits' durations. The first commit runs in the thread."""
+        self._inline_from = 0.0
         self._queue: SimpleQueue[tuple[int, Sequence[Record]]] = SimpleQueue()
         """Pending writes, bounded by the core's limit on unacknowledged writes."""
+        self._queued_id = self._finished_id = 0
+        self._committing = threading.Lock()
+        self._has_failed = False
         self._is_over = False
         """Whether the thread has been closed or has failed, and accepts no more writes."""
         self._thread = threading.Thread(target=self._run, name="distinv-storage", daemon=True)
         self._thread.start()
 
-    def submit(self, write_id: int, records: Sequence[Record]) -> None:
-        """Queue `records` after all earlier writes, without blocking. Write ids must increase.
+    def submit(self, write_id: int, records: Sequence[Record]) -> bool:
+        """Commit or queue `records` after all earlier writes. Write ids must increase.
 
         After a failure or `close`, the write is ignored and `done` is not called.
         """
-        if not self._is_over:
-            self._queue.put((write_id, records))
+        if self._is_over:
+            return False
+        is_fast = self._average_s < self._inline_s and monotonic() >= self._inline_from
+        is_idle = self._queued_id == self._finished_id
+        if is_fast and is_idle and self._committing.acquire(blocking=False):
+            try:
+                return self._commit(records)
+            finally:
+                self._committing.release()
+        self._queued_id = write_id
+        self._queue.put((write_id, records))
+        return False
 
     def close(self) -> None:
         """Commit what is still queued, then end the thread. The storage stays open."""
@@ -78,19 +102,35 @@ class StorageThread:
             if batch and batch[-1] is _END:
                 ends = True
                 batch.pop()
-            try:
-                records = [record for _, part in batch for record in part]
-                if records:
-                    self._storage.commit(records)
+            records = [record for _, part in batch for record in part]
+            with self._committing:
+                if records and not self._commit(records):
+                    return
                 if ends or monotonic() >= next_check_at:
                     next_check_at = monotonic() + _POLL_INTERVAL_S
-                    self._storage.commit([])
-            except Exception as error:
-                self._is_over = True
-                self._done(_as_failure(error))
-                return
-            if batch:
-                self._done(batch[-1][0])
+                    if not self._commit([]):
+                        return
+                if batch:
+                    self._finished_id = batch[-1][0]
+                    self._done(self._finished_id)
+
+    def _commit(self, records: Sequence[Record]) -> bool:
+        """Commit and return True, or report the first failure."""
+        if self._has_failed:
+            return False
+        began = monotonic()
+        try:
+            self._storage.commit(records)
+        except Exception as error:
+            self._is_over = self._has_failed = True
+            self._done(_as_failure(error))
+            return False
+        took_s = monotonic() - began
+        if took_s > _STALL_S:
+            self._inline_from = max(self._inline_from, began + _DISTRUST_FACTOR * took_s)
+        if records:
+            self._average_s += (took_s - self._average_s) / 8
+        return True
 
     def _take(self) -> list[tuple[int, Sequence[Record]]]:
         """Wait for writes and return all that are queued, or an empty list after a timeout."""
@@ -117,18 +157,17 @@ class StorageInline:
         self._done = done
         self._has_ended = False
 
-    def submit(self, write_id: int, records: Sequence[Record]) -> None:
+    def submit(self, write_id: int, records: Sequence[Record]) -> bool:
         """Commit immediately. After a failure or `close`, the write is ignored."""
         if self._has_ended:
-            return
+            return False
         try:
             if records:
                 self._storage.commit(records)
         except Exception as error:
             self._has_ended = True
             self._done(_as_failure(error))
-        else:
-            self._done(write_id)
+        return not self._has_ended
 
     def close(self) -> None:
         self._has_ended = True

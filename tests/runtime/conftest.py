@@ -46,7 +46,10 @@ def virtual_time(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
         return work(*arguments)
 
     monkeypatch.setattr("anyio.to_thread.run_sync", run_sync)
-    monkeypatch.setattr("distinv.runtime.driver.StorageThread", StorageInline)
+    monkeypatch.setattr(
+        "distinv.runtime.driver.StorageThread",
+        lambda storage, done, _: StorageInline(storage, done),
+    )
     # The nonzero rate advances time even if a task never blocks.
     clock = MockClock(rate=0.01, autojump_threshold=0)
     return "trio", {"clock": clock}

@@ -30,10 +30,9 @@ def opened() -> MemoryStorage:
 def test_inline_commit_is_durable_immediately() -> None:
     storage, answers = opened(), Answers()
     inline = StorageInline(storage, answers)
-    inline.submit(3, [PROMISE, ENTRY])
-    assert answers == [3]
-    inline.submit(4, [])
-    assert answers == [3, 4]
+    assert inline.submit(3, [PROMISE, ENTRY])
+    assert inline.submit(4, [])
+    assert answers == []
     assert storage.read(1, 1, 100) == [ENTRY.entry]
 
 

@@ -37,16 +37,19 @@ class _Threads:
             finally:
                 self._calls -= 1
 
-        def counted_init(thread: StorageThread, storage: Any, done: Callable[[Any], None]) -> None:
+        def counted_init(
+            thread: StorageThread, storage: Any, done: Callable[[Any], None], inline_s
+        ) -> None:
             def wake_then_finish(outcome: object) -> None:
                 done(outcome)
                 self._finished[thread] = outcome
 
-            init(thread, storage, wake_then_finish)
+            init(thread, storage, wake_then_finish, inline_s)
 
-        def counted_submit(thread: StorageThread, ticket: int, records: Any) -> None:
-            self._submitted[thread] = ticket
-            submit(thread, ticket, records)
+        def counted_submit(thread: StorageThread, ticket: int, records: Any) -> bool:
+            if not (is_durable := submit(thread, ticket, records)) and not thread._has_failed:
+                self._submitted[thread] = ticket
+            return is_durable
 
         patch.setattr(anyio.to_thread, "run_sync", counted_run_sync)
         patch.setattr(StorageThread, "__init__", counted_init)

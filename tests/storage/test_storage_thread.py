@@ -178,3 +178,69 @@ def test_storage_thread_works_with_real_journal(tmp_path: Path, results: Results
     assert tickets == sorted(set(tickets))
     assert tickets[-1] == 200
     assert list(read_back(tmp_path)[0].entries) == entries
+
+
+class TimedDisk:
+    """A storage with a virtual clock, which each commit advances by `sync_s`."""
+
+    def __init__(self, monkeypatch):
+        self.now, self.sync_s, self.error, self.writes = 0.0, 0.001, None, 0
+        monkeypatch.setattr(storage_thread, "monotonic", lambda: self.now)
+        self.results = Results()
+        self.thread = StorageThread(self, self.results, inline_s=0.005)
+
+    def commit(self, records):
+        self.now += self.sync_s if records else 0
+        if self.error:
+            raise self.error
+
+    def is_inline(self):
+        """Complete one write, and return whether it ran on the caller's thread."""
+        self.writes += 1
+        if self.thread.submit(self.writes, [PROMISE]):
+            return True
+        assert self.results.next() == self.writes
+        with self.thread._committing:
+            return False
+
+
+@pytest.fixture
+def disk(monkeypatch):
+    disk = TimedDisk(monkeypatch)
+    assert [disk.is_inline() for _ in range(3)] == [False, True, True]
+    yield disk
+    disk.thread.close()
+
+
+def test_stall_blocks_the_caller_once_and_is_remembered(disk):
+    disk.sync_s = 0.2
+    assert [disk.is_inline() for _ in range(3)] == [True, False, False]
+    disk.sync_s = 0.001
+    assert not any(disk.is_inline() for _ in range(100))
+    disk.now += 80
+    assert disk.is_inline()
+
+
+def test_steadily_slow_disk_is_left_to_the_thread(disk):
+    disk.sync_s = 0.02
+    assert sum(disk.is_inline() for _ in range(20)) == 1
+
+
+def test_failed_inline_commit_is_reported_once_and_ends_all_writes(disk):
+    disk.error = StorageError("the disk is full")
+    assert not disk.thread.submit(4, [PROMISE])
+    assert not disk.thread.submit(5, [PROMISE])
+    disk.thread.close()
+    assert disk.results.rest() == [disk.error]
+
+
+def test_inline_commit_never_overtakes_a_queued_one(gated, results):
+    thread = StorageThread(gated, results, inline_s=60)
+    with thread._committing:
+        assert not thread.submit(1, [PROMISE])
+        thread._average_s = 0
+    assert not thread.submit(2, [PROMISE])
+    for _ in range(2):
+        gated.outcomes.put(None)
+    thread.close()
+    assert results.rest() in ([1, 2], [2])
