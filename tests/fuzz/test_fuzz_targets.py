@@ -113,6 +113,7 @@ FIELDS: dict[Any, st.SearchStrategy[Any]] = {
     bytes: st.binary(max_size=40),
     str: st.text(max_size=20),
     tuple[str, int]: st.tuples(st.text(min_size=1, max_size=20), st.integers(1, 65_535)),
+    tuple[int, int]: st.tuples(numbers, numbers),
     Ballot: st.builds(Ballot, numbers, numbers),
     Entry: st.builds(
         Entry,
@@ -130,7 +131,7 @@ def values(owner: type, name: str, hint: Any) -> st.SearchStrategy[Any]:
     """Return a strategy for the values that a field may have on the wire."""
     if (owner, name) == (ReadIndexReply, "index"):
         return numbers | st.just(-1)
-    if name in ("hash", "digest", "fingerprint", "key", "mark") and hint is bytes:
+    if name in ("hash", "digest", "fingerprint", "key", "mark", "rejected") and hint is bytes:
         return hashes
     if hint in FIELDS:
         return FIELDS[hint]
