@@ -312,3 +312,21 @@ def test_one_write_converts_a_bounded_number_of_old_bytes(monkeypatch: pytest.Mo
     for key in "abcdefghij":
         shop.sell(key)
     assert 0 < shop.count("ledger_blocks") <= 5
+
+
+def test_key_index_keeps_all_keys_when_a_full_range_of_buckets_grows(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # These hashes fill the 64 buckets of shard 0.
+    hashes = {str(seq): (seq % 64 << 34 | seq).to_bytes(6) for seq in range(1, 129)}
+    monkeypatch.setattr(ledger_index, "_hash", lambda text, size: hashes[text])
+    with closing(open_database(":memory:", durable=False)) as database:
+        add_indexes(database, EMPTY_STATE)
+        keys = ledger_index.KeyIndex(database)
+        for seq, key in enumerate(hashes, 1):
+            keys.add(key, seq)
+            if seq % 64 == 0:
+                changes = database.total_changes
+                keys.write_shard(0)
+                assert database.total_changes == changes + 64
+        assert all(list(keys.newest_first(key)) == [int(key)] for key in hashes)

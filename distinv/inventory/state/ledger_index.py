@@ -336,7 +336,8 @@ class KeyIndex(HashIndex):
         tier, ranges = 0, SHARDS << TIER_BITS
         # A tier fills up during its first `ranges` steps. Each further step merges one range.
         while step >= ranges:
-            older = self._take(_buckets(tier, step % ranges, ranges), expired_to)
+            low, high = _buckets(tier, step % ranges, ranges)
+            older = self._unexpired(self._database.key_index.delete((low,), (high,)), expired_to)
             tier += 1
             first, shift = _layout(tier)
             shift += 8 * SEQ_BYTES
@@ -346,9 +347,9 @@ class KeyIndex(HashIndex):
             ranges <<= TIER_BITS
         self.tiers = max(self.tiers, tier + 1)
 
-    def _take(self, buckets: tuple[int, int], expired_to: int) -> dict[int, bytes]:
-        """Delete a range of buckets, and return the entries of each that have not expired."""
-        taken: dict[int, bytes] = dict(self._database.key_index.delete(buckets[:1], buckets[1:]))
+    def _unexpired(self, rows: Iterable[tuple[int, bytes]], expired_to: int) -> dict[int, bytes]:
+        """Return the entries of each bucket that have not expired."""
+        taken = dict(rows)
         for bucket, packed in taken.items() if expired_to else ():
             if self._seq_at(packed, 0) <= expired_to:
                 taken[bucket] = packed[self._end_of(packed, expired_to) :]
@@ -358,10 +359,17 @@ class KeyIndex(HashIndex):
         self, buckets: tuple[int, int], new: Iterable[tuple[int, _Packed]], expired_to: int
     ) -> None:
         """Add entries to a range of buckets, and delete the expired entries in that range."""
-        merged = self._take(buckets, expired_to)
+        table = self._database.key_index
+        stored: dict[int, bytes] = dict(table.scan(buckets[:1], buckets[1:]))
+        merged = self._unexpired(stored.items(), expired_to)
         for bucket, packed in new:
             merged[bucket] = merged.get(bucket, b"") + packed
-        self._database.key_index.put([row for row in merged.items() if row[1]])
+        rows = [row for row in merged.items() if row[1]]
+        if [bucket for bucket, _ in rows] == list(stored):  # The links between the rows can stay.
+            table.update(rows, list(map(table.hash_of, stored.items())))
+        else:
+            table.delete(buckets[:1], buckets[1:])
+            table.put(rows)
 
 
 _FILTER_SHIFT = 8 * KeyIndex.HASH_BYTES - _FILTER_BITS
