@@ -417,7 +417,7 @@ class Limits(SharedLimits):
 
     By default, these rows take up at most 64 MB, and usually far less.
     """
-    store_flush_rows: int = 3_000
+    store_flush_rows: int = 2_000
     """The store commits its transaction once this many distinct rows have changed. The commit
     blocks the server for a few milliseconds. Ledger rows that are already compressed count less.
     """

@@ -544,8 +544,7 @@ class Driver:
         applier, flush_entries = self.engine.applier, self._limits.store_flush_entries
         at, until = now, now + _ANSWER_US
         while applier.waiting and at < until:
-            self.engine.apply_more(now)
-            self._unflushed += 1
+            self._unflushed += self.engine.apply_more(now, flush_entries - self._unflushed)
             if self._unflushed >= flush_entries or applier.machine.flush_due:
                 self._flush()
             at = monotonic_us()

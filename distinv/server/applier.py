@@ -11,6 +11,8 @@ Invariants:
 3. Deferral ends one heartbeat after the last apply, even if nothing arrives: while entries are
    waiting, `Engine.deadline` is no later than `defer_until`.
 4. Deferral ends earlier under heavy load, so that applying never pauses a follower for long.
+5. Entries are applied in one batch only if no command awaits its result. A batch ends with any
+   entry after which the server must act, so every server samples its state after the same entries.
 """
 
 from __future__ import annotations
@@ -36,6 +38,8 @@ _DEFERRED_BYTES = 12 << 10
 
 A follower that is applying entries acknowledges no new ones, so a larger bulk would stall commits.
 """
+_BATCH_BYTES = 4 << 10
+"""Size of the entries that are applied without returning to the driver, about a millisecond."""
 
 
 class Applier:
@@ -108,27 +112,35 @@ class Applier:
             and node.log.bytes_after(node.applied) < _DEFERRED_BYTES
         )
 
-    def apply_next(self, now: int) -> None:
-        """Apply one entry. The driver calls this within its time budget."""
+    def apply_next(self, now: int, most: int) -> int:
+        """Apply a batch of at most `most` entries, and return their number."""
         context, machine, client_handler, control = (
             self._context,
             self.machine,
             self._client_handler,
             self._control,
         )
-        index = machine.position.index + 1
-        entry = context.node.log.body(index)
-        if entry is None:
-            entry = context.read_log(index, index, 1)[0]
-        pending = client_handler.pending > 0
+        pending, before = client_handler.pending > 0, machine.position.index
+        has_waiters = pending or client_handler.in_log or control.admin.pending_revocations
+        last = before + (1 if has_waiters or not context.node.has_client_data else most)
         settings, chosen = machine.cluster_settings, machine.chosen_limits
-        earlier_us, rejections = machine.time_us, machine.damage_rejections
-        applied = machine.apply(
-            entry,
-            build_results=pending,
-            reject_damaged=self._is_only_copy(entry),
-            validated=self._is_validated,
-        )
+        rejections, interval_us = machine.damage_rejections, context.timing.compare_us
+        interval, index, size = machine.time_us // interval_us, before, 0
+        while True:
+            index += 1
+            entry = context.node.log.body(index) or context.read_log(index, index, 1)[0]
+            is_only_copy = self.alone_with is not None and self._is_only_copy(entry)
+            applied = machine.apply(
+                entry,
+                build_results=pending,
+                reject_damaged=is_only_copy,
+                validated=self._is_validated,
+            )
+            size += len(entry.payload)
+            is_sampled = entry.time_us // interval_us != interval
+            is_full = index >= last or index >= self.commit or size >= _BATCH_BYTES
+            if is_full or is_sampled or is_only_copy or not machine.was_routine:
+                break
         if machine.cluster_settings is not settings or machine.chosen_limits is not chosen:
             follow_limits(context, machine)
         if machine.damage_rejections != rejections:
@@ -157,12 +169,9 @@ class Applier:
             self._maintenance.has_work = True
         if client_handler.reads.linearizable or client_handler.reads.behind:
             client_handler.reads.serve()
-        interval_us = context.timing.compare_us
-        if (
-            entry.time_us // interval_us != earlier_us // interval_us
-            and context.node.log.last_time_us - entry.time_us < SAMPLES_MAX * interval_us
-        ):
+        if is_sampled and context.node.log.last_time_us - entry.time_us < SAMPLES_MAX * interval_us:
             self.comparison.sample(machine)
+        return index - before
 
     def use(self, machine: Machine) -> None:
         """Switch to another machine, and forget everything that came from the old one."""

@@ -463,12 +463,14 @@ class Engine:
     def apply_waiting(self) -> bool:
         return self.applier.waiting
 
-    def apply_more(self, now: int) -> None:
+    def apply_more(self, now: int, most: int = 1) -> int:
+        """Apply at most `most` committed entries, and return their number."""
         try:
-            self.applier.apply_next(now)
+            return self.applier.apply_next(now, most)
         except StoreDamaged as damage:
             self.repair.on_damage(damage)
             self.repair.review(now)
+            return 1
 
     def flush(self) -> None:
         try:

@@ -58,7 +58,9 @@ def test_validated_command_obeys_limits_lowered_earlier_in_its_entry(change: Log
     first, second = [SessionCommand(session, at, 0, keyed(f"item {at}")) for at in (1, 2)]
     expected = log.append(first, change, second)
     assert [type(outcome(each)) for each in expected] == [Accepted, TextRejection]
+    assert follower.was_routine
     assert follower.apply(log.entries[-1], validated=True) == expected
+    assert not follower.was_routine
     assert follower.state_digest() == log.machine.state_digest()
 
 

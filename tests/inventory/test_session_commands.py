@@ -273,3 +273,17 @@ def test_sessions_and_keys_do_not_expire_when_the_log_clock_starts(log: Log) -> 
     other = log.open(2)
     assert not outcome(log.send(other, 1, keyed)).replayed  # type: ignore[union-attr]
     assert log.machine.problems() == []
+
+
+def test_entry_is_not_routine_if_its_size_does_not_bound_its_work() -> None:
+    log = Log()
+    session, routine = log.open(), []
+    log.send(session, 1, calls.put_item("A"))
+    log.send(session, 2, calls.receive({"A": 9}))
+    log.send(session, 3, calls.reserve({"A": 1}, ttl=3))
+    sale = calls.ship({"A": 1})
+    for number, call in enumerate([sale, calls.reverse(4), sale, sale], 4):
+        log.now_us += 1_000_000  # The reservation expires before the third call.
+        log.send(session, number, call)
+        routine.append(log.machine.was_routine)
+    assert routine == [True, False, False, True]

@@ -476,7 +476,7 @@ def test_flush_threshold_counts_rows_rather_than_commands(tmp_path: Path, ahead:
     log.machine.close()
 
 
-def test_flush_threshold_counts_eight_compressed_ledger_rows_as_one() -> None:
+def test_flush_threshold_counts_16_compressed_ledger_rows_as_one() -> None:
     log = Log(limits=Limits(store_flush_rows=20, store_ahead_rows=8, ledger_block_rows=4))
     log.append(ClusterSettings(NEWEST_PROTOCOL))
     session = log.open()
@@ -484,7 +484,7 @@ def test_flush_threshold_counts_eight_compressed_ledger_rows_as_one() -> None:
     log.machine.flush()
     while not log.machine.flush_due:
         log.send(session, log.machine.seq + 1, calls.receive({"A": 1}))
-    assert 80 < log.machine.seq < 160
+    assert 160 < log.machine.seq < 320
 
 
 def test_flush_threshold_counts_items_and_reservations(tmp_path: Path) -> None:

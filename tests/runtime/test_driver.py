@@ -132,9 +132,10 @@ class StubEngine:
     def flush(self) -> None:
         self.machine.flush()
 
-    def apply_more(self, now: int) -> None:
+    def apply_more(self, now: int, most: int) -> int:
         self.to_apply -= 1
         self.notes.append(("applied",))
+        return 1
 
     def end_turn(self, now: int) -> Turn:
         self.notes.append(("turn",))

@@ -75,6 +75,24 @@ def test_status_shows_that_a_follower_has_unapplied_entries(cluster: VirtualClus
     assert shown.seq == follower.machine.seq < cluster.leader.machine.seq
 
 
+def test_batch_of_entries_ends_where_the_leader_took_a_sample(cluster: VirtualCluster) -> None:
+    follower, interval_us = followers(cluster)[0], cluster.timing.compare_us
+    applier, batches = follower.engine.applier, []
+    cluster.run(interval_us)
+    with frozen_store(follower):
+        for _ in range(2):
+            for _ in range(4):
+                cluster.ends(cluster.till.submit(calls.receive({"mug": 1})))
+            cluster.run(interval_us)
+        applier.comparison.samples.clear()
+        while applier.waiting:
+            batches.append(follower.engine.apply_more(cluster.now, 100))
+    assert batches == [1, 4, 3]
+    assert follower.engine.node.applied == cluster.leader.engine.node.applied
+    expected = cluster.leader.engine.applier.comparison.samples
+    assert len(applier.comparison.samples.items() & expected.items()) == 2
+
+
 def test_read_waits_for_lagging_store(cluster: VirtualCluster) -> None:
     follower, seen = lagging_follower(cluster), []
     with frozen_store(follower):

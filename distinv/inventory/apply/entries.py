@@ -101,8 +101,8 @@ _DROPPED_KEYS_MAX = 1_000
 _REMOVAL = -1
 """The stamp of an entry's removal of archived history, which can be rejected like a command."""
 _POSTPONE_US = 3_600 * SECOND
-_COMPRESSED_ROWS = 8
-"""This many ledger rows in written blocks prolong a commit less than one unwritten row does."""
+_COMPRESSED_ROWS = 16
+"""This many ledger rows in written blocks prolong a commit about as much as one unwritten row."""
 
 
 class EntryApplier:
@@ -207,6 +207,11 @@ class EntryApplier:
         """Time of the last entry, in microseconds since 1970."""
         return self._execution.time_us
 
+    @property
+    def was_routine(self) -> bool:
+        """Whether the last entry changed no setting, and took time in proportion to its size."""
+        return self._execution.is_routine
+
     # --- applying the log ---------------------------------------------------------------------
 
     def apply(
@@ -255,9 +260,10 @@ class EntryApplier:
     ) -> list[Applied]:
         """Apply an entry, and reject the commands with the given stamps as damaged."""
         self._changed, self._executing, self._rejected = True, None, rejected
+        self._execution.is_routine = has_commands = entry.kind == EntryKind.COMMANDS
         self._pass_time(entry)
         applied: list[Applied] = []
-        if entry.kind == EntryKind.COMMANDS:
+        if has_commands:
             applied = self._apply_commands(entry, build_results, validated)
         elif entry.kind == EntryKind.VOTERS:
             self._apply_voters(entry)
@@ -288,11 +294,12 @@ class EntryApplier:
             sessions.expire(time_us)
         if keys.due_us <= time_us:
             keys.expire(time_us)
+            execution.is_routine = False
         if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
             execution.expire(self._begin_expiry)
             self._executing = None
         if self._tables.ledger.horizon.due_us <= time_us:
-            self._executing = _REMOVAL
+            self._executing, execution.is_routine = _REMOVAL, False
             if _REMOVAL in self._rejected:
                 later_us = time_us + _POSTPONE_US
                 use_horizon(self._tables, msgspec.structs.replace(self.horizon, due_us=later_us))
@@ -334,6 +341,7 @@ class EntryApplier:
         return applied
 
     def _administer(self, command: LogCommand, index: int) -> None:
+        self._execution.is_routine = False
         if isinstance(command, ClusterSettings):
             self._apply_settings(command, index)
         elif isinstance(command, Revocation):

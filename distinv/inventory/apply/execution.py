@@ -48,6 +48,7 @@ class Execution:
         "_limits",
         "_tables",
         "_transaction",
+        "is_routine",
         "protocol",
         "seq",
         "skipped_to",
@@ -68,6 +69,8 @@ class Execution:
         self._limits = limits
         self.seq = seq
         """The last seq that was assigned."""
+        self.is_routine = False
+        """The caller sets this for each entry, and work that may take long clears it."""
         self.skipped_to = 0
         """The highest seq that was skipped after a restore from a backup; see `numbering`."""
         self.time_us = time_us
@@ -117,6 +120,7 @@ class Execution:
 
     def _between_commands(self) -> Transaction:
         """Return a transaction for effects that do not belong to a command."""
+        self.is_routine = False
         return Transaction(
             self._tables, self._limits, self.seq, self.time_us, "", False, self.protocol
         )
@@ -168,6 +172,9 @@ class Execution:
         except NotFound as error:
             transaction.undo()
             return self.reject(*reason_of(error), operation=transaction.at)
+        finally:
+            if undoable or transaction.weight > _FEW_LINES:
+                self.is_routine = False
         self.seq = transaction.seq
         thresholds = self._tables.thresholds
         last = self._tables.find_crossed() if thresholds.locations_changed else ""

@@ -192,7 +192,7 @@ def expired_by_own_clock() -> AbstractContextManager[None]:
     """Each server expires reservations by its own clock instead of by the log's time."""
     original = Engine.apply_more
 
-    def apply_more(engine: Engine, now: int) -> None:
+    def apply_more(engine: Engine, now: int, most: int = 1) -> int:
         assert isinstance(engine.machine, StateMachine)
         execution = engine.machine._execution
         time_us = execution.time_us
@@ -200,7 +200,7 @@ def expired_by_own_clock() -> AbstractContextManager[None]:
             execution.time_us = max(time_us, now + engine.node.clocks.own_offset_us)
             execution.expire(lambda reservation: 0)
             execution.time_us = time_us
-        original(engine, now)
+        return original(engine, now, most)
 
     return _replaced(Engine, "apply_more", apply_more)
 

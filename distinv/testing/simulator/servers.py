@@ -539,9 +539,9 @@ class SimServer(Process):
             self._carry_out(engine, engine.end_turn(now))
         if self.engine is not None and engine.apply_waiting and not defers:
             self._applied_at = now
-            for _ in range(APPLY_PER_TURN):
-                if engine.apply_waiting:
-                    engine.apply_more(now)
+            room = APPLY_PER_TURN
+            while room and engine.apply_waiting:
+                room -= engine.apply_more(now, room)
             if engine.has_output or not ended:
                 self._carry_out(engine, engine.end_turn(now))
         if self.engine is None:
