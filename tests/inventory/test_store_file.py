@@ -487,6 +487,19 @@ def test_flush_threshold_counts_16_compressed_ledger_rows_as_one() -> None:
     assert 160 < log.machine.seq < 320
 
 
+@pytest.mark.parametrize(("sold", "unwritten"), [("ABCD", 0), ("ABAB", 2)])
+def test_levels_are_written_ahead_unless_they_change_repeatedly(sold: str, unwritten: int) -> None:
+    log = Log(limits=Limits(store_flush_rows=3, store_ahead_rows=4))
+    session = log.open()
+    log.send(session, 1, calls.execute([calls.put_item(sku) for sku in "ABCD"]))
+    log.send(session, 2, calls.receive(dict.fromkeys("ABCD", 9)))
+    log.machine.flush()
+    for number, sku in enumerate(sold, 3):
+        log.send(session, number, calls.ship({sku: 1}))
+    assert log.machine._tables.unwritten == unwritten
+    assert log.machine.problems() == []
+
+
 def test_flush_threshold_counts_items_and_reservations(tmp_path: Path) -> None:
     """If each command counted as one row, thousands of items could pile up for a single flush."""
     log = Log(StateMachine(str(tmp_path / "store.db"), Limits(store_flush_rows=20)))

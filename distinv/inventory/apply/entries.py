@@ -274,7 +274,7 @@ class EntryApplier:
         # SQLite from resetting the write-ahead log.
         if len(ledger.new) >= ledger.ahead_rows and not self._connection.is_checkpointing:
             self._written_ahead += len(ledger.new) / (_COMPRESSED_ROWS if ledger.index else 1)
-            self._tables.write_ledger()
+            self._written_ahead += self._tables.write_ahead()
         self.position = entry.position
         return applied
 

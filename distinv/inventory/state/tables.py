@@ -83,6 +83,7 @@ class Tables:
         "_old_items",
         "_old_levels",
         "_reads_since",
+        "_repeats",
         "backorders",
         "barcodes",
         "counts",
@@ -129,6 +130,8 @@ class Tables:
         self._dirty_items: dict[str, ItemCell] = {}
         self._dirty_locations: dict[str, LocationCell] = {}
         self._dirty_levels: list[LevelCell] = []
+        self._repeats = 0
+        """Number of changes to levels that were already dirty."""
         self._reads_since = -1
         """SQLite's change counter when the last read transaction began. Used to detect later
         writes.
@@ -377,7 +380,9 @@ class Tables:
             previous = 0
             if chained:
                 previous, cell.chain = cell.chain, seq
-            if not cell.dirty:
+            if cell.dirty:
+                self._repeats += 1
+            else:
                 cell.dirty = True
                 self._dirty_levels.append(cell)
             line = (
@@ -491,10 +496,19 @@ class Tables:
         if self._dirty_locations:
             self._write_locations()
 
-    def write_ledger(self) -> None:
-        """Write the new ledger rows, beginning a transaction if necessary."""
+    def write_ahead(self) -> int:
+        """Write the rows that gain nothing by waiting for the commit, which they would prolong.
+
+        These are the ledger rows, and the levels if many are in use and few change twice. Return
+        the number of levels written.
+        """
         self.begin()
         self.ledger.write()
+        count, has_few = len(self._dirty_levels), self._level_count <= self._limits.store_flush_rows
+        if has_few or 8 * self._repeats >= count or self.database.damage:
+            return 0
+        self._write_levels()
+        return count
 
     @property
     def unwritten(self) -> int:
@@ -540,7 +554,7 @@ class Tables:
 
     def _write_levels(self) -> None:
         table = self.database.levels
-        cells, self._dirty_levels = self._dirty_levels, []
+        cells, self._dirty_levels, self._repeats = self._dirty_levels, [], 0
         cells.sort(key=_sku_of)  # Neighboring rows share pages.
         stored, new = [], []
         for cell in cells:
