@@ -35,6 +35,7 @@ import anyio
 from attrs import evolve, frozen
 
 import distinv
+from distinv import sync
 from distinv._util.platforms import require_posix
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
@@ -317,6 +318,20 @@ class ServerProcesses:
             transport=faulty(factory, config.network.faults, cuts) if bad_network else factory,
             config=config,
             **settings,
+        )
+
+    def blocking_client(
+        self, name: str = "client", *, transport: str | None = None
+    ) -> sync.InventoryClient:
+        """Create a blocking client of this cluster. Only the servers' side drops its datagrams."""
+        transport = transport or self.transport
+        return sync.InventoryClient(
+            self.cluster,
+            name=name,
+            key=self.key,
+            servers=self._addresses_for(transport),
+            transport=_transport_factory(transport),
+            config=self.config,
         )
 
     async def add(self) -> ServerProcess:

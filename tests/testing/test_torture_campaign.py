@@ -47,6 +47,7 @@ def test_short_torture_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_p
     assert report["refused"] > 0
     assert report["write_gap_ms_max"] > 0
     assert "directory" not in report
+    assert all(name in history.read_text("utf-8") for name in ('"worker.1"', '"threaded-worker.3"'))
     # Checking the file alone gives the same verdict, and fails once the file is tampered with.
     status, judged = torture(capsys, "--check", str(history))
     assert (status, judged["verdict"]) == (0, "ok")

@@ -296,6 +296,7 @@ class _Campaign:
             ),
             settings.seed,
             WorkloadSettings(settings.clients, settings.callers, settings.think_us),
+            lambda name: servers.blocking_client(name, transport=settings.client_transport),
         )
 
     async def _torture(self, nemesis: Nemesis, log_faults: LogFaults | None) -> None:

@@ -23,6 +23,7 @@ from distinv.errors import (
     Unavailable,
 )
 from distinv.model import Count, Item, Level, Line, Location, Receipt
+from distinv.testing.torture.blocking import InThreads
 from distinv.testing.torture.history import Answer, Arguments, Call, decoded
 
 _ABANDONED: Answer = {"outcome": "abandoned"}
@@ -33,7 +34,7 @@ class NamedClient:
     """A client and its name in the history."""
 
     name: str
-    client: InventoryClient
+    client: InventoryClient | InThreads
 
 
 @define
@@ -155,7 +156,7 @@ def now_us() -> int:
 
 
 def _send(
-    client: InventoryClient, operation: str, arguments: Arguments, timeout: float
+    client: InventoryClient | InThreads, operation: str, arguments: Arguments, timeout: float
 ) -> Awaitable[Receipt | Item | Location | Count]:
     given = decoded(arguments)
     given |= {"timeout": timeout, "idempotency_key": given.pop("key", None)}

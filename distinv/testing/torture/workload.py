@@ -6,7 +6,7 @@ shows whether it took effect.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from random import Random
 from typing import Any
@@ -14,7 +14,9 @@ from typing import Any
 import anyio
 from attrs import define, field, frozen
 
+from distinv import sync
 from distinv.client.client import InventoryClient
+from distinv.testing.torture.blocking import InThreads
 from distinv.testing.torture.history import Arguments, Call
 from distinv.testing.torture.orders import Orders
 from distinv.testing.torture.recorder import NamedClient, Recorder
@@ -23,6 +25,8 @@ SKUS = tuple(f"sku-{number}" for number in range(1, 13))
 SCARCE = SKUS[:4]
 """SKUs whose demand exceeds their stock, so that many commands are rejected."""
 LOCATIONS = ("main", "van", "attic")
+_BLOCKING_CLIENTS = {"worker": 1, "threaded-worker": 3}
+"""Number of threads that share each blocking client."""
 _TIMEOUT_S = 8.0
 _AUDIT_S = 30.0
 """Timeout for calls while no faults are active. Exceeding it is a failure."""
@@ -48,6 +52,7 @@ class Workload:
     make_client: Callable[[str], InventoryClient]
     seed: int
     settings: WorkloadSettings
+    make_blocking_client: Callable[[str], sync.InventoryClient] | None = None
     closing: bool = False
     orders: Orders = field(factory=lambda: Orders(SKUS[3:5], LOCATIONS))
     """Draws the orders and stocktakes, for one scarce and one plentiful SKU."""
@@ -83,7 +88,17 @@ class Workload:
                 for named in tills:
                     for number in range(self.settings.callers):
                         group.start_soon(_Caller(self, tills, named, number).run)
+                for named in self._blocking_callers(stack):
+                    group.start_soon(_Caller(self, tills, named, 0).run)
                 group.start_soon(self._customers)
+
+    def _blocking_callers(self, stack: AsyncExitStack) -> Iterator[NamedClient]:
+        """Yield a name for each thread, because only one thread's commands have a known order."""
+        if self.make_blocking_client is not None:
+            for name, threads in _BLOCKING_CLIENTS.items():
+                client = InThreads(stack.enter_context(self.make_blocking_client(name)))
+                for thread in range(1, threads + 1):
+                    yield NamedClient(f"{name}.{thread}", client)
 
     def close(self) -> None:
         """Stop all callers after their current call."""
