@@ -42,9 +42,9 @@ RejectionError = DistinvError
 
 def accepted_or_raise(outcome: Outcome) -> Accepted:
     """Return the outcome if the command was accepted; otherwise raise the matching error."""
+    if isinstance(outcome, Accepted):  # A class pattern is several times slower.
+        return outcome
     match outcome:
-        case Accepted():
-            return outcome
         case TextRejection():
             raise rejection_error(outcome)
         case Trimmed(seq=seq, time_us=time_us, code="", replayed=replayed):

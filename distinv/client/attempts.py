@@ -93,8 +93,8 @@ class _Table:
         """
         self.lock = RLock()  # gevent does not replace this native lock.
 
-    def enter(self, name: _Name) -> _Key:
-        """Return a key's entry, creating it and evicting old entries if necessary."""
+    def enter(self, name: _Name, blank: _Key) -> _Key:
+        """Return a key's entry, adding `blank` and evicting old entries if necessary."""
         entry = self.keys.get(name)
         if entry is None:
             while len(self.keys) - self.in_flight >= KEYS_MAX:
@@ -106,7 +106,7 @@ class _Table:
                 for byte, mask in _bits_of(oldest):
                     self._filter[byte] |= mask
                 self.keys.pop(oldest, None)
-            entry = self.keys[name] = _Key()
+            entry = self.keys[name] = blank
         entry.events += 1
         return entry
 
@@ -177,7 +177,7 @@ class Attempts:
     def register(self, attempt: Attempt) -> Attempt:
         """Like `begin`, for a caller that must be able to `end` after an interruption anywhere."""
         with _TABLE.lock:
-            entry = attempt.entry = _TABLE.enter((self._cluster_name, attempt.key))
+            entry = attempt.entry = _TABLE.enter((self._cluster_name, attempt.key), attempt.entry)
             attempt.events, attempt.was_first = entry.events, not entry.in_flight
             _TABLE.in_flight += 1
             entry.in_flight.append(attempt)
@@ -221,7 +221,8 @@ class Attempts:
     def doubt(self, key: str) -> None:
         """Mark a key as in doubt, because a caller did not learn the outcome of its call."""
         with _TABLE.lock:
-            _TABLE.enter((self._cluster_name, key)).doubts.setdefault(self._cluster_id(), {})
+            entry = _TABLE.enter((self._cluster_name, key), _Key())
+            entry.doubts.setdefault(self._cluster_id(), {})
 
     def checked(self, key: str | None, error: DistinvError) -> DistinvError:
         """Return the error to raise for a call that failed before it was registered with `begin`.

@@ -104,6 +104,8 @@ class ClientBackend(Backend):
         """
         route = route or self
         try:
+            if route is self and self._tracer is None:  # `exchange`, without its extra frame.
+                return await self.end(await self.begin(call, timeout))
             if self._tracer is None:
                 return await route.exchange(call, timeout)
             with self._tracer.command(self.cluster_name, kind_of(call.operations)) as trace:
@@ -128,7 +130,7 @@ class ClientBackend(Backend):
             raise checked from error
         body, now = call.encode(), monotonic_us()
         deadline = now + (self.timeout_us if timeout is None else span_us(timeout))
-        attempt = attempts.begin(key) if key else None
+        attempt = attempts.register(Attempt(attempts, key)) if key else None
         try:
             # The key is withheld from the session, so that OutcomeUnknown carries the session and
             # number of this attempt.

@@ -155,16 +155,17 @@ class Lender(selectors.DefaultSelector):
             call = loan.call = loan.submit(session, now)
         except DistinvError:
             return None  # The loop will report the same error.
-        datagrams = session.flush(now)
-        for address, _ in datagrams:
-            if address != offer.address:
+        resends = session.resends
+        while True:
+            datagrams = session.flush(now)
+            output = [data for address, data in datagrams if address == offer.address]
+            if len(output) < len(datagrams) or session.resends != resends or self._is_recalled:
                 loan.unsent = datagrams
                 return None
-        if not datagrams:
-            return None
-        line.send([data for _, data in datagrams])
-        until = session.deadline()
-        while now < until and not line.needs_loop and self._wait(offer, loan, until - now):
+            line.send(output)
+            wait_us = session.deadline() - now
+            if wait_us <= 0 or line.needs_loop or not self._wait(offer, loan, wait_us):
+                return None
             now = monotonic_us()
             for data, address in line.receive(offer.address):
                 session.receive(data, address, now)
@@ -175,11 +176,6 @@ class Lender(selectors.DefaultSelector):
                     session.completions.remove(completion)
                     session.update_timers(now)
                     return completion
-            loan.unsent = session.flush(now)
-            if loan.unsent or self._is_recalled:
-                break
-            until = session.deadline()
-        return None
 
     def _wait(self, offer: _Offer, loan: Loan, wait_us: int) -> bool:
         """Wait outside the session. Return whether only the line has input, and the loan stands."""

@@ -11,6 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from random import Random
 
+import msgspec
 from attrs import define, field
 
 from distinv.client.availability import RETRY_AFTER
@@ -51,8 +52,7 @@ _RETRY_REJECTED = (
 )
 
 
-@define(eq=False)
-class PendingRead:
+class PendingRead(msgspec.Struct, eq=False):
     """A pending read or admin request. `id` is the request number on the wire."""
 
     linearizable: bool
@@ -162,9 +162,7 @@ class Reads:
         """Queue a read or an admin request, and return its id. Raises Overloaded."""
         if len(self.open) >= self._limits.pending_reads:
             raise Overloaded("This client has too many pending reads.", retry_after=RETRY_AFTER)
-        read = PendingRead(
-            linearizable, min_seq, body, deadline, self, admin=admin, patience_us=patience_us
-        )
+        read = PendingRead(linearizable, min_seq, body, deadline, self, 0, admin, patience_us)
         call = self._calls.enter(read)
         if patience_us:
             self.long_polls += 1
@@ -219,8 +217,8 @@ class Reads:
     def next_query(self, now: int, *, local_only: bool = False) -> Query | AdminRequest | None:
         """Return the next request to send, or None if no queue can send now."""
         for queue in (self._local,) if local_only else self._queues:
-            window = len(queue.sent) < self._limits.session_window
-            if queue.waiting and window and not queue.pausing(now):
+            fits = queue.waiting and len(queue.sent) < self._limits.session_window
+            if fits and not (queue.paused and queue.pausing(now)):
                 return self._take(queue, now)
         return None
 

@@ -66,6 +66,10 @@ NOTICES_MAX = 16
 """Maximum number of buffered notices. Any further notices are dropped."""
 
 
+def _earlier(one: int | None, other: int | None) -> int | None:
+    return other if one is None or (other is not None and other < one) else one
+
+
 class ClientSession:
     """State machine of one client of one cluster. Times are microseconds on a monotonic clock."""
 
@@ -369,6 +373,11 @@ class ClientSession:
         """See `CommandStream.progress`."""
         return self._stream.progress
 
+    @property
+    def resends(self) -> tuple[int, int]:
+        """A value that changes when a command is sent again, in this session or a new one."""
+        return self._stream.session, self._stream.retries
+
     def succeed(
         self, old: ClientSession, progress: tuple[int, int, int], long_polls: list[PendingRead]
     ) -> None:
@@ -445,16 +454,12 @@ class ClientSession:
         return first
 
     def _sending_due(self) -> int | None:
-        parts: tuple[int | None, ...]
         if self._checking:
-            parts = self._history.deadline(), self._reads.deadline(paused=False)
-        else:
-            parts = (
-                self._stream.deadline() if self._stream.held else None,
-                self._reads.deadline() if self._reads.open else None,
-                self._closer.deadline() if self._closer.open else None,
-            )
-        return min([due for due in parts if due is not None], default=None)
+            return _earlier(self._history.deadline(), self._reads.deadline(paused=False))
+        due = self._reads.deadline() if self._reads.open else None
+        if self._stream.held:
+            due = _earlier(due, self._stream.deadline())
+        return _earlier(due, self._closer.deadline()) if self._closer.open else due
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
         """Return the datagrams to send now."""

@@ -20,6 +20,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from random import Random
 
+import msgspec
 from attrs import define
 
 from distinv.client.availability import RETRY_AFTER
@@ -49,8 +50,7 @@ _FINAL_REJECTIONS: dict[str, type[DistinvError]] = {
 """Rejection reasons that a retry cannot fix, with their exception classes."""
 
 
-@define(eq=False)
-class PendingCommand:
+class PendingCommand(msgspec.Struct, eq=False):
     """A command that has not been decided yet. An empty body marks a cancelled command."""
 
     body: bytes

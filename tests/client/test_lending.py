@@ -22,11 +22,13 @@ from sweeps import sweep
 
 from distinv import Cluster, sync
 from distinv.client import attempts, lending
+from distinv.client.stream import CommandStream
 from distinv.errors import InsufficientStock, InvalidRequest, OutcomeUnknown
 from distinv.testing.cluster import quick
 from distinv.testing.ports import free_port
 from distinv.transport.api import Address
 from distinv.transport.udp import UdpTransport
+from distinv.wire.messages import Reply
 
 STOCK = 100_000
 
@@ -190,6 +192,25 @@ def test_closing_during_a_sent_command_leaves_its_outcome_unknown(
     monkeypatch.setattr(lending, "_NAPS_MAX", 3)
     with pytest.raises(OutcomeUnknown):
         interrupt_in("Lender._wait", lambda: client.ship({"MUG": 1}), client.close)
+
+
+def test_caller_leaves_second_attempt_to_the_loop(
+    client: sync.InventoryClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A replacement session accounts for only one attempt that the caller may have sent."""
+    reply = CommandStream.reply
+
+    def lose_reply(stream: CommandStream, message: Reply, now: int) -> None:
+        if threading.current_thread() is threading.main_thread():
+            stream.rewind(now)
+        else:
+            reply(stream, message, now)
+
+    monkeypatch.setattr(CommandStream, "reply", lose_reply)
+    before = client.counters()["command_retries"]
+    sold = interrupt_in("CommandStream.rewind", lambda: client.ship({"MUG": 1}), lambda: None)
+    assert client.counters()["command_retries"] == before + 1
+    assert client.available("MUG") == STOCK - sold
 
 
 def test_threads_that_share_a_client_get_their_own_results(client: sync.InventoryClient) -> None:
