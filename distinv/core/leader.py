@@ -93,6 +93,8 @@ class Leader:
         The check cannot use the heartbeat timer, because frequent reads keep resetting that timer.
         """
         self._queue: list[LogCommand] = []
+        self._append_at: int | None = None
+        """Time at which the queue stops waiting for a commit (see `pacing.py`)."""
         self.transfer = LeadershipTransfer(node, self)
         self._missing: tuple[NodeId, ...] = ()
         self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
@@ -150,7 +152,12 @@ class Leader:
     def end_turn(self) -> None:
         node = self._node
         if self._queue and self.serving and node.durability.writing < WRITES_IN_FLIGHT_MAX:
-            self._append_batches()
+            if node.commit == node.log.last_index or node.now >= self.pacer.collect_until:
+                self._append_at = None
+                self._append_batches()
+            elif self._append_at is None:
+                self._append_at = self.pacer.collect_until
+                node.on_earlier_deadline()
         if self._follower_reads or self.transferring:
             self.pacer.release()
         if self.reads.waiting and self.reads.next_round(node.now, node.timing.read_round_us):
@@ -553,7 +560,7 @@ class Leader:
     def deadline(self) -> int | None:
         at = min(self._heartbeat_at, self._next_check_at, self.changes.deadline())
         read = self.reads.deadline(self._node.timing.read_round_us)
-        for due in (read, self.transfer.until, self.pacer.check_at):
+        for due in (read, self.transfer.until, self.pacer.check_at, self._append_at):
             if due is not None and due < at:
                 at = due
         return at
@@ -568,6 +575,7 @@ class Leader:
         check_due = node.now >= min(self._next_check_at, self._heartbeat_at)
         if check_due:
             self._next_check_at = node.now + node.timing.heartbeat_us
+        self._append_at = None  # The end of the turn decides again.
         if self.pacer.check_at is not None and node.now >= self.pacer.check_at:
             self.pacer.on_time()
         if not self._hears_quorum():

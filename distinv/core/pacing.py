@@ -7,6 +7,9 @@ Time is divided into periods of `Timing.append_hold_us`. The first entry of a pe
 followers. Those that acknowledge it first get the remaining entries of the period immediately, and
 the entries are held back from the rest. This happens only if the previous period was busy.
 
+A busy leader also collects new commands until its last entry is committed, so that many clients
+share one entry, one datagram and one sync. It waits for at most an eighth of a period.
+
 Invariants:
 
 1. A streaming follower is sent every entry, in order, at most `append_hold_us` after it is
@@ -34,6 +37,7 @@ from distinv.wire.messages import Append
 _BUSY_ENTRIES = 4
 """Number of entries that make a period busy. With fewer, a batch would save next to nothing."""
 _PATIENCE_DIVISOR = 4
+_COLLECTING_DIVISOR = 8
 
 
 class Pacer:
@@ -46,6 +50,8 @@ class Pacer:
         self._first_index = node.log.last_index
         """Index of the first entry of the period."""
         self._was_busy = False
+        self.collect_until = 0
+        """Time until which new commands wait for the commit of the last entry."""
         self._spare: list[NodeId] = []
         """The followers from which `_held` is held back."""
         self._held: list[tuple[int, Append]] = []
@@ -66,6 +72,8 @@ class Pacer:
             self._first_index = entry.index
         elif self._was_busy and not self._held and node.commit >= self._first_index:
             self._spare = self._not_needed()
+        if self._was_busy:
+            self.collect_until = node.now + node.timing.append_hold_us // _COLLECTING_DIVISOR
         if self._spare:
             if not self._held:
                 self.check_at = node.now + node.timing.append_hold_us // _PATIENCE_DIVISOR

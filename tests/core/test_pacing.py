@@ -83,6 +83,21 @@ def test_two_hundred_orders_a_second_are_batched() -> None:
     assert max(len(each.entries) for each in cluster.messages(Append)) >= 6
 
 
+@pytest.mark.parametrize("sync_us", [2 * MS, 200 * MS])
+def test_commands_share_an_entry_while_a_commit_is_pending_but_not_for_long(sync_us) -> None:
+    cluster = CoreCluster()
+    leader = busy(cluster)
+    cluster[2].sync_us, log = sync_us, leader.node.log
+    before, began = log.last_index, cluster.now
+    leader.submit(next(_NUMBERS))
+    cluster.run(1)
+    for _ in range(3):
+        leader.submit(next(_NUMBERS))
+    assert cluster.run(100, lambda: not leader.node.role.queued)
+    assert log.last_index == before + 2
+    assert cluster.now - began <= min(sync_us, HOLD_US // 8) + ROUND_TRIP_US
+
+
 def test_nothing_is_held_back_after_a_pause() -> None:
     cluster = CoreCluster()
     leader = busy(cluster)
