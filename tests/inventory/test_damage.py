@@ -12,6 +12,7 @@ from distinv import InventoryStore, StoreDamaged, calls
 from distinv.api import query_builders as queries
 from distinv.api.calls import Call
 from distinv.api.values import receipt_of
+from distinv.config import Limits
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
@@ -275,3 +276,23 @@ def test_store_is_not_upgraded_with_a_key_missing_from_its_index(tmp_path):
     salvage(path, tmp_path / "new")
     with InventoryStore(tmp_path / "new", clock=lambda: 0) as store:
         assert store.ship({"MUG": 1}, idempotency_key="order").replayed
+
+
+def test_new_store_has_checksums_before_its_first_commit():
+    with closing(StateMachine()) as machine:
+        append(machine, ClusterSettings(4))
+        assert machine.has_checksums
+
+
+def test_scrub_warms_up_the_key_filter_and_keeps_every_key(tmp_path):
+    limits, keys = Limits(index_step_rows=1), [f"order-{number}" for number in range(300)]
+    with InventoryStore(tmp_path / "store", limits=limits) as store:
+        for key in keys:
+            store.put_item("MUG", idempotency_key=key)
+    with closing(StateMachine(str(tmp_path / "store"), limits)) as machine:
+        for _ in range(8):
+            machine.scrub()
+        index = machine._tables.ledger.index.keys
+        assert int.from_bytes(index._filter).bit_count() == len(keys)
+        index.screen([*keys, "new"])
+        assert list(index.new) == ["new"]

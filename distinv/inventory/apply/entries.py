@@ -379,6 +379,8 @@ class EntryApplier:
                 self._keys.pin_expired(self.time_us)
             self._write()
             self._load()  # Rebuild every component with the new limits and tables.
+            if self._is_converting:
+                self._write()  # A small store thus has checksums before it grows.
         if earlier < Since.SIGNALS_AT_ONCE <= settings.protocol:
             self._execution.emit_pending_signals()
         self._sessions.shrink()
@@ -545,6 +547,8 @@ class EntryApplier:
             self.flush()
             return False
         with self._reading(may_write=False):
+            if (index := self._tables.ledger.index) is not None and not self.damage:
+                index.warm_up(self.limits.index_step_rows)
             return self._scrub.step()
 
     @property

@@ -42,6 +42,8 @@ _FILTER_BITS = 26
 """The key filter has a bit for each value of this many bits of a hash, so it takes 8 MB."""
 _REFRESHED_BUCKETS = 8
 """Number of buckets of the last tier for which a step rebuilds the filter."""
+_WARM_UP_KEYS = 1_000
+"""Number of keys for which the filter is rebuilt at once after a start, in about a millisecond."""
 _RUN_ENTRIES = 1_024
 """A run of the reference index ends with the command that brings it to this size."""
 _SAMPLE_GROUP = 32
@@ -242,11 +244,11 @@ class KeyIndex(HashIndex):
 
     A Bloom filter with one hash function recognizes most new keys without a lookup, until there are
     tens of millions of keys. Invariant: the filter's bit is set for every entry. The filter is not
-    stored, so all its bits are set at startup. Each step rebuilds a small part of it, which also
-    clears the bits of expired keys.
+    stored, so all its bits are set until `warm_up` reaches them. Each step also rebuilds a small
+    part of it, which clears the bits of expired keys.
     """
 
-    __slots__ = ("_filter", "new", "tiers")
+    __slots__ = ("_cold_bytes", "_filter", "new", "tiers")
 
     _BUFFER_BITS = FIRST_TIER_BITS
     HASH_BYTES = 6
@@ -259,8 +261,8 @@ class KeyIndex(HashIndex):
         """Number of tiers that may have entries."""
         # Unlike a bytearray, an anonymous mapping takes no memory until it is written.
         self._filter = mmap.mmap(-1, 1 << _FILTER_BITS - 3, access=mmap.ACCESS_COPY)
-        if last:
-            self._filter[:] = b"\xff" * len(self._filter)
+        self._cold_bytes = len(self._filter) if last else 0
+        self._filter[: self._cold_bytes] = b"\xff" * self._cold_bytes
         self.new: dict[str, bytes] = {}
         """Keys that `screen` found to be new and that were not added since, with their hashes."""
 
@@ -302,9 +304,18 @@ class KeyIndex(HashIndex):
     def refresh_filter(self, step: int) -> None:
         """Rebuild the part of the filter that is due at this step."""
         bits, ranges = self._filter, _layout(self.tiers - 1)[0] // _REFRESHED_BUCKETS
-        if not (width := len(bits) // ranges):
-            return  # With so many keys, all bits would be set anyway.
-        start = step % ranges * width
+        if width := len(bits) // ranges:  # With more keys, all bits would be set anyway.
+            self._rebuild_filter(step % ranges * width, width)
+
+    def warm_up(self, count: int) -> None:
+        """Rebuild the next part of the filter after a start. There are at most `count` keys."""
+        width = len(self._filter) * _WARM_UP_KEYS // max(count, 8 * _WARM_UP_KEYS)
+        if width := min(width, self._cold_bytes):
+            self._cold_bytes -= width
+            self._rebuild_filter(self._cold_bytes, width)
+
+    def _rebuild_filter(self, start: int, width: int) -> None:
+        bits = self._filter
         hashes = (start << 3 + _FILTER_SHIFT), (start + width << 3 + _FILTER_SHIFT) - 1
         low, high = [each >> _layout(0)[1] for each in hashes]
         packed = self._buffer[low : high + 1]
@@ -432,6 +443,9 @@ class LedgerIndex:
                 self.keys.add(use.key, record.seq)
             for reference in references_of(record):
                 self.references.add(reference, record.seq)
+
+    def warm_up(self, step_rows: int) -> None:
+        self.keys.warm_up(self._step * step_rows)
 
     def on_rows_written(self, count: int, last_seq: int, step_rows: int, expired_us: int) -> None:
         """Take the steps that are due. Keys that date from `expired_us` or earlier have expired.
