@@ -14,7 +14,7 @@ from contextvars import copy_context
 from functools import partial
 from importlib import import_module
 from inspect import isawaitable
-from threading import Thread
+from threading import Thread, get_ident
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 import anyio
@@ -134,10 +134,11 @@ class LoopThread:
 
     def free_lender(self) -> Lender | None:
         """Return the lender if the caller may borrow the session without overtaking a job."""
-        # gevent may have patched the process since the loop started.
-        if self._lender is None or uses_gevent() or not self._lender.is_offering() or self._inbox:
+        # gevent may have patched the process since the loop started. A finalizer may be running on
+        # the loop's thread, where it could not wait for the loop to continue its call.
+        if self._lender is None or uses_gevent() or get_ident() == self._ident:
             return None
-        return self._lender
+        return self._lender if self._lender.is_offering() and not self._inbox else None
 
     def _wait_for(self, function: Callable[[], Any]) -> _Job:
         if native_ident() == self._ident:

@@ -7,7 +7,7 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -23,7 +23,7 @@ from sweeps import sweep
 from distinv import Cluster, sync
 from distinv.client import attempts, lending
 from distinv.client.stream import CommandStream
-from distinv.errors import InsufficientStock, InvalidRequest, OutcomeUnknown
+from distinv.errors import InsufficientStock, InvalidRequest, OutcomeUnknown, WrongEventLoop
 from distinv.testing.cluster import quick
 from distinv.testing.ports import free_port
 from distinv.transport.api import Address
@@ -116,6 +116,8 @@ def test_calls_run_on_the_callers_thread(client: sync.InventoryClient) -> None:
     assert "Reads.answer" in direct_steps(lambda: client.available("MUG"))
 
 
+# Python warns if Ctrl-C arrives between the creation of a coroutine and its first step.
+@pytest.mark.filterwarnings("ignore:coroutine 'ship' was never awaited")
 @pytest.mark.parametrize("first", sweep(list(range(16)), default=1))
 def test_ctrl_c_at_any_point_keeps_outcomes_truthful(
     client: sync.InventoryClient, first: int
@@ -238,3 +240,27 @@ def test_dropped_client_warns_and_ends_its_thread(server: Address, is_partitione
         del dropped
     thread.join(30)
     assert not thread.is_alive()
+
+
+def test_finalizer_on_the_loops_thread_cannot_borrow_the_session(
+    client: sync.InventoryClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The call could not wait for the loop, so it would fail although its command was sent."""
+    reclaim, outcome = lending.Lender._reclaim, Future[object]()
+
+    def collect_garbage(lender: lending.Lender, *arguments: Any) -> Any:
+        if not outcome.done() and not lender._is_recalled:
+            try:
+                outcome.set_result(client.ship({"MUG": 1}))
+            except WrongEventLoop as error:
+                outcome.set_result(error)
+        return reclaim(lender, *arguments)
+
+    monkeypatch.setattr(lending.Lender, "_wait", lambda *_: False)  # The response is late.
+    monkeypatch.setattr(lending.Lender, "_reclaim", collect_garbage)
+    for _ in range(100):  # The loop reclaims the session after every call.
+        if wait([outcome], timeout=0.1).done:
+            break
+        client.available("MUG")
+    assert isinstance(outcome.result(0), WrongEventLoop)
+    assert client.ship({"MUG": 1}).levels[0].on_hand == STOCK - 1
