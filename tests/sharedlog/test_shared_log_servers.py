@@ -21,7 +21,7 @@ from distinv import (
     new_key,
 )
 from distinv.api.backend import backend_of
-from distinv.api.calls import together
+from distinv.api.calls import put_item, together
 from distinv.cli.diagnosis import diagnose
 from distinv.cli.status import show
 from distinv.client.nearest import Nearest
@@ -31,6 +31,7 @@ from distinv.credentials import make_claims
 from distinv.errors import UpgradeNeeded
 from distinv.inventory.protocol.commands import Metadata, PutItem
 from distinv.runtime import driver
+from distinv.server.client_handler import ClientHandler
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogContext
 from distinv.sharedlog.memory import MemoryLog, MemoryLogService
@@ -544,3 +545,18 @@ async def test_another_server_saves_the_snapshot_if_the_first_fails():
         first = min(cluster.servers, key=lambda server: server.cluster.node_id)
         first.cluster._require_driver().copy_store = fail
         await until(lambda: service.logs["shop"].trimmed)
+
+
+async def test_servers_validate_a_command_that_its_writer_did_not_check(monkeypatch):
+    monkeypatch.setattr(ClientHandler, "_acceptable", lambda *_: True)
+    async with shop(2) as (_, cluster, client):
+        machines = [server.cluster._engine.machine for server in cluster.servers]
+        await until(lambda: all(each._validates_like_leader for each in machines))
+        with monkeypatch.context() as patch:
+            patch.setattr(PutItem, "check", lambda *_: None)
+            call = put_item("X" * 1_000)
+        with pytest.raises(InvalidRequest) as caught:
+            await backend_of(client).send(call, None)
+        assert caught.value.seq is not None  # The state machine rejected it.
+        seq = (await client.ship({"MUG": 1})).seq
+        await until(lambda: all(each.seq == seq for each in machines))
