@@ -26,6 +26,7 @@ _POLL_INTERVAL_S = 5.0
 _STALL_S = 0.05
 _DISTRUST_FACTOR = 400
 """A disk that has stalled may do so again, so the thread takes over for this many times as long."""
+_DISTRUST_MAX_S = 600
 
 
 class Commits(Protocol):
@@ -127,7 +128,8 @@ class StorageThread:
             return False
         took_s = monotonic() - began
         if took_s > _STALL_S:
-            self._inline_from = max(self._inline_from, began + _DISTRUST_FACTOR * took_s)
+            distrust_s = min(_DISTRUST_FACTOR * took_s, _DISTRUST_MAX_S)
+            self._inline_from = max(self._inline_from, began + took_s + distrust_s)
         if records:
             self._average_s += (took_s - self._average_s) / 8
         return True

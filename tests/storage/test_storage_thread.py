@@ -212,12 +212,13 @@ def disk(monkeypatch):
     disk.thread.close()
 
 
-def test_stall_blocks_the_caller_once_and_is_remembered(disk):
-    disk.sync_s = 0.2
+@pytest.mark.parametrize(("stall_s", "remembered_s"), [(0.2, 80), (60, 600)])
+def test_stall_blocks_the_caller_once_and_is_remembered(disk, stall_s, remembered_s):
+    disk.sync_s = stall_s
     assert [disk.is_inline() for _ in range(3)] == [True, False, False]
     disk.sync_s = 0.001
     assert not any(disk.is_inline() for _ in range(100))
-    disk.now += 80
+    disk.now += remembered_s
     assert disk.is_inline()
 
 
