@@ -9,7 +9,6 @@ working.
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 
@@ -18,6 +17,7 @@ from anyio.abc import TaskGroup
 
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Alarm, Future, future_maker
+from distinv._util.forks import process_key
 from distinv._util.hosts import format_address
 from distinv.client.attempts import Attempt
 from distinv.client.availability import ConnectionLog
@@ -72,7 +72,7 @@ class ClientDriver:
         """Error describing the outcome of the most recently cancelled command."""
         self.warnings: dict[Notice, None] = {}
         """The most recent warnings, as an ordered set."""
-        self._pid = os.getpid()
+        self._pid = process_key()
         self._transport = transport
         self._connections = connections
         connections.deliver = self._on_connection_batch
@@ -105,7 +105,7 @@ class ClientDriver:
         nonces.
         """
         self.stop()
-        if self.failure is None and os.getpid() == self._pid:
+        if self.failure is None and process_key() == self._pid:
             with self._failing_calls_on_error():
                 self._send(self.session.goodbye(monotonic_us()), may_connect=False)
 

@@ -76,7 +76,7 @@ class Measurements:
             outcome = decided.code
         else:
             outcome = "replayed" if decided.replayed else "accepted"
-        # The command passed the same decoding when it was accepted, and is usually still cached.
+        # The command passed the same decoding when it was accepted.
         kind = kind_of(decode_command(request.command).operations)
         index, now = engine.machine.position.index, self._clock_us()
         self._events.append(

@@ -15,6 +15,7 @@ import anyio.lowlevel
 from attrs import frozen
 
 from distinv._util.deprecation import renamed_members
+from distinv._util.forks import process_key
 from distinv.api.backend import Backend, backend_of
 from distinv.api.binding import AsyncMethod, Method, described_as
 from distinv.api.calls import Call
@@ -97,7 +98,7 @@ class ThreadBackend(Backend, Generic[Client]):
             loop.stop()
 
     def _own_loop(self) -> LoopThread | None:
-        connection = self.connections.get(os.getpid())
+        connection = self.connections.get(process_key())
         portal = None if connection is None or connection.is_borrowed else connection.portal
         return portal if isinstance(portal, LoopThread) else None
 
@@ -113,7 +114,7 @@ class ThreadBackend(Backend, Generic[Client]):
             )
         if self._closed:
             raise ConfigError(f"this {self._class_name} is closed; create a new one")
-        process = os.getpid()
+        process = process_key()
         return self.connections.get(process) or self._open(process)
 
     def _open(self, process: int) -> _Connection[Client]:
@@ -327,7 +328,7 @@ def borrow(
     made = InventoryClient(backend_of(entered).cluster_name)
     backend = backend_of(made)
     backend.claims = backend_of(entered).claims
-    backend.connections[os.getpid()] = _Connection(portal, entered, is_borrowed=True, owner=owner)
+    backend.connections[process_key()] = _Connection(portal, entered, is_borrowed=True, owner=owner)
     return made
 
 
@@ -348,7 +349,7 @@ class LiveStock(live.LiveReads):
         """The running `LiveStock` of each process, by process id."""
 
     def _live(self) -> live.LiveStock:
-        connection, process = self._backend.connection(), os.getpid()
+        connection, process = self._backend.connection(), process_key()
         if process not in self._running:
             connection.portal.call(lambda: None)  # Raises if the sockets cannot be opened.
             made = live.LiveStock(connection.client)
