@@ -7,6 +7,7 @@ system clocks to follow the loop's clock.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import ModuleType
@@ -15,7 +16,7 @@ from typing import Any, ClassVar, Literal
 import anyio
 
 from distinv._util import clock as machine
-from distinv.client import backend, client
+from distinv.client import backend, client, lending
 from distinv.client import driver as client_driver
 from distinv.config import SECOND
 from distinv.runtime import download, driver, identity_check, startup
@@ -23,7 +24,7 @@ from distinv.testing.virtual_loop import jumping_loop
 
 _READERS: tuple[ModuleType, ...] = (
     *(machine, download, driver, startup, identity_check),
-    *(client_driver, client, backend),
+    *(client_driver, client, backend, lending),
 )
 """Modules that read the clock through the name `monotonic_us`.
 
@@ -87,4 +88,7 @@ def loop_time() -> Iterator[None]:
 
 
 def _loop_us() -> int:
-    return int(anyio.current_time() * SECOND)
+    try:
+        return int(anyio.current_time() * SECOND)
+    except RuntimeError:  # A blocking caller runs outside its client's loop, which has this clock.
+        return int(time.monotonic() * SECOND)

@@ -46,7 +46,7 @@ OWNERS: dict[str, Callable[[], Any]] = {
     "sync live": lambda: distinv.sync.LiveStock(distinv.sync.InventoryClient("shop")),
     "calls": lambda: calls,
 }
-"""The clients are never opened, because the keyword is rejected before anything is sent."""
+"""No server runs, because the keyword is rejected before anything is sent."""
 
 
 async def run(method: Callable[..., Any], **arguments: Any) -> None:
@@ -63,8 +63,13 @@ async def run(method: Callable[..., Any], **arguments: Any) -> None:
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize("owner", OWNERS)
 @pytest.mark.filterwarnings("ignore:InventoryClient.dismiss_server is deprecated")
-async def test_every_method_rejects_an_unknown_keyword(owner: str, anyio_backend: str) -> None:
-    methods = methods_of(OWNERS[owner]())
+async def test_every_method_rejects_an_unknown_keyword(
+    owner: str, anyio_backend: str, request
+) -> None:
+    made = OWNERS[owner]()
+    if owner in ("sync client", "sync partitioned"):
+        request.addfinalizer(made.close)
+    methods = methods_of(made)
     expected = LiveReads if "live" in owner else calls if owner == "calls" else AsyncInventory
     assert methods.keys() >= methods_of(expected).keys() > set()
     for method in methods.values():

@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from distinv import (
     Unavailable,
     testing,
 )
+from distinv.client import lending
 from distinv.config import FaultSettings
 from distinv.runtime import driver
 from distinv.testing import MemoryCluster, jumping_clock, pytest_plugin
@@ -208,6 +210,12 @@ async def test_memory_cluster_uses_no_threads(monkeypatch: pytest.MonkeyPatch) -
         assert (await inventory.digest()).seq == 1
         await cluster.restart(await cluster.leader())
         await inventory.receive({"MUG": 1})
+
+
+async def test_loop_time_can_be_read_by_a_blocking_caller() -> None:
+    async with MemoryCluster(1):
+        with ThreadPoolExecutor() as caller:
+            assert caller.submit(lending.monotonic_us).result() > 0
 
 
 async def test_loop_time_patches_every_module_that_reads_the_clock() -> None:
