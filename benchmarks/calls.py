@@ -14,6 +14,7 @@ from cProfile import Profile
 from pathlib import Path
 from pstats import Stats
 from typing import Any, TypeAlias
+from unittest.mock import patch
 
 import anyio
 import anyio.to_thread
@@ -53,7 +54,9 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 def count(callers: int) -> Mapping[Function, Any]:
     """Return each function's calls per sale, in total and by calling function."""
     backend, options = jumping_clock("asyncio")
-    return anyio.run(profile, callers, backend=backend, backend_options=options)
+    # Servers sample their state at each full second of the calendar, so its start must not vary.
+    with patch("distinv.runtime.driver.calendar_us", return_value=1_800_000_000_000_000):
+        return anyio.run(profile, callers, backend=backend, backend_options=options)
 
 
 async def profile(callers: int) -> Mapping[Function, Any]:
