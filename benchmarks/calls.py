@@ -21,6 +21,7 @@ import anyio.to_thread
 
 import distinv
 from distinv import InventoryClient
+from distinv.model import datetime_of
 from distinv.testing import MemoryCluster, jumping_clock
 
 Function: TypeAlias = tuple[str, int, str]
@@ -54,6 +55,7 @@ async def measure(options: argparse.Namespace) -> dict[str, Any]:
 def count(callers: int) -> Mapping[Function, Any]:
     """Return each function's calls per sale, in total and by calling function."""
     backend, options = jumping_clock("asyncio")
+    datetime_of.cache_clear()
     # Servers sample their state at each full second of the calendar, so its start must not vary.
     with patch("distinv.runtime.driver.calendar_us", return_value=1_800_000_000_000_000):
         return anyio.run(profile, callers, backend=backend, backend_options=options)
