@@ -181,8 +181,10 @@ def test_pending_vote_change_does_not_delay_reads() -> None:
     leader.change_vote(7, 4, votes=True)
     leader.change_vote(8, 5, votes=True)
     cluster.run(1)
+    began = cluster.now
     leader.read(100)
-    assert 100 in leader.ready
+    assert cluster.run(100, lambda: 100 in leader.ready)
+    assert cluster.now - began < 2 * MS
 
 
 def test_read_on_a_sole_voter_does_not_wait_for_learners() -> None:
