@@ -89,6 +89,7 @@ class Node(Replica):
     """The `Sequencer` of a leader-based cluster: a replica together with its current role."""
 
     uses_plugins = True
+    owns_log = True
 
     def _take_first_role(self) -> None:
         self._deadline: int | None = None

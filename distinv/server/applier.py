@@ -20,7 +20,6 @@ from __future__ import annotations
 from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
-from distinv.core.node import Node
 from distinv.entry import Entry, SnapshotHead
 from distinv.server.client_handler import ClientHandler
 from distinv.server.cluster_settings import follow_limits
@@ -58,8 +57,7 @@ class Applier:
         self._maintenance = maintenance
         self._watchers = watchers
         self.machine = machine
-        self._is_validated = isinstance(context.node, Node)
-        """Whether only leaders write the log. Other programs can write to a shared log."""
+        self._is_validated = context.node.owns_log
         self.comparison = Comparison()
         self.alone_with: int | None = None
         """Number of other servers if none of them can apply the log, and otherwise None."""
