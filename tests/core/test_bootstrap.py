@@ -47,6 +47,16 @@ def test_bootstrap_works_in_any_start_order(order: tuple[int, ...], gap_ms: int)
     assert len(clusters(cluster)) == 1
 
 
+def test_founder_learns_from_a_beacon_that_its_accepted_proposal_was_chosen() -> None:
+    cluster = CoreCluster(3, bootstrapped=False)
+    founder = cluster[3]
+    assert cluster.run(5_000, lambda: founder.node.bootstrap.accepted is not None)
+    accepted = founder.node.bootstrap.accepted
+    cluster.hold_between(lambda source, to, message: to == 3 and not isinstance(message, Beacon))
+    assert cluster.run(10_000, lambda: founder.cluster_id)
+    assert founder.node.membership.current() == accepted
+
+
 def test_bootstrap_waits_for_the_expected_servers() -> None:
     cluster = CoreCluster(3, bootstrapped=False)
     cluster[2].crash()
