@@ -472,11 +472,12 @@ class Engine:
             self.repair.review(now)
             return 1
 
-    def flush(self) -> None:
+    def flush(self, now: int) -> None:
         try:
             self.machine.flush()
         except StoreDamaged as damage:
             self.repair.on_damage(damage)
+            self.repair.review(now)
 
     def wants(self, head: SnapshotHead) -> bool:
         """Return whether a received snapshot is still needed."""

@@ -137,7 +137,7 @@ async def test_damaged_store_is_not_saved_in_the_shared_log(tmp_path):
     cluster = short_log(tmp_path, shared=True)
     async with running(cluster.server(1)) as (server,), cluster.client() as client:
         await stock(client, server)
-        server._engine.flush()
+        server._engine.machine.flush()
         server._engine.machine._database.execute("UPDATE ledger SET actor = 'x' WHERE seq = 3")
         with pytest.raises(StoreDamaged):
             await server._opened.driver.copy_store()

@@ -204,14 +204,18 @@ def test_withdrawn_leader_hands_over_without_waiting_for_its_repair():
     shop.until_repaired(victim)
 
 
-def test_store_that_fails_in_the_flush_for_a_job_is_given_up_in_the_same_turn():
+@pytest.mark.parametrize("for_job", [True, False])
+def test_store_that_fails_in_a_flush_is_given_up_at_once(for_job):
     shop = Shop()
     server = shop.followers[0]
     tamper(server, "DELETE FROM levels")
     session = append(server.machine, OpenCommand(1, "till"))[0].session
     append(server.machine, SessionCommand(session, 1, 1, calls.ship({"mug": 1}).encode()))
-    server.engine._jobs.request(b"", lambda result, now: None)
-    server.engine.end_turn(shop.now)
+    if for_job:
+        server.engine._jobs.request(b"", lambda result, now: None)
+        server.engine.end_turn(shop.now)
+    else:
+        server.engine.flush(shop.now)
     assert withdrawn(server)
 
 
