@@ -117,4 +117,38 @@ if TYPE_CHECKING:
     from distinv.runtime.cluster import Cluster as Cluster
     from distinv.runtime.cluster import Server as Server
 else:
-    export_lazily()
+    _EXPORTS = {
+        "distinv": "calls",
+        "distinv._util.version": "__version__",
+        "distinv.api.calls": "CommandOptions",
+        "distinv.api.locations": "LocationReopenedWarning",
+        "distinv.api.query_builders": "ReadOptions",
+        "distinv.api.store": "InventoryStore",
+        "distinv.client.client": "InventoryClient",
+        "distinv.client.live": "LiveStock",
+        "distinv.client.status": "ClusterStatus KnownServer ServerStatus",
+        "distinv.config": "Config FaultSettings Limits Network Timing",
+        "distinv.credentials.key_file": "new_key",
+        "distinv.errors": """
+            AlreadyExists AnswerNeeded BadDatagram ConfigError CorruptLog CountBelowCommitted
+            DistinvError HistoryMismatch IdempotencyKeyReused IdentityInUse InsufficientStock
+            InvalidLocation InvalidQuantity InvalidRequest InvalidSku ItemDiscontinued ItemNotEmpty
+            LeaderUnreachable LogLost LogUnavailable NoLeader NoQuorum NoServer NotFound
+            OutcomeUnknown Overloaded PermissionDenied PluginError QuantityExceeded Rejected
+            ReservationClosed ReservationExpired StaleVersion StorageError StoreDamaged TimedOut
+            TooManyKeys TooManyLines Unavailable UnknownCount UnknownItem UnknownLocation
+            UnknownReservation UpgradeNeeded VersionMismatch WatchCompacted WrongEventLoop
+        """,
+        "distinv.model": """
+            MAIN Answer AttributeValue Change ChangeLine Count CountLine Cursor Digest ExportReport
+            ImportReport Item LedgerEntry Level LevelChange Line LineError Lines Location LowStock
+            Page Progress Question Read Receipt Remainder Reservation ReservationState Shortage
+            StatusCount UndoReport
+        """,
+        "distinv.partitions.client": "PartitionedClient",
+        "distinv.partitions.finishing": "FinishReport",
+        "distinv.plugins.hookspecs": "hookimpl",
+        "distinv.plugins.manager": "Plugins",
+        "distinv.runtime.cluster": "Cluster Server",
+    }
+    export_lazily(globals(), _EXPORTS)

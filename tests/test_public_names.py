@@ -14,7 +14,7 @@ from types import ModuleType
 import pytest
 
 import distinv
-from distinv import errors, testing
+from distinv import credentials, errors, sync, testing
 
 PACKAGE = Path(distinv.__file__).parent
 
@@ -25,7 +25,7 @@ def run_python(*arguments: str, cwd: Path | None = None) -> str:
     return ran.stdout
 
 
-@pytest.mark.parametrize("package", [distinv, testing])
+@pytest.mark.parametrize("package", [distinv, credentials, sync, testing])
 def test_runtime_exports_match_type_checker_exports(package: ModuleType) -> None:
     tree = ast.parse(Path(str(package.__file__)).read_text("utf-8"))
     (typed,) = (node for node in tree.body if isinstance(node, ast.If))
@@ -87,3 +87,11 @@ def test_importing_distinv_loads_none_of_its_names() -> None:
     loaded = run_python("-c", "import sys, distinv; print(*sys.modules)").split()
     ours = {name for name in loaded if name.startswith("distinv")}
     assert ours == {"distinv", "distinv._util", "distinv._util.lazy"}
+
+
+@pytest.mark.parametrize("package", [distinv, credentials, sync, testing])
+def test_exports_survive_a_compiler_that_drops_dead_code(package: ModuleType) -> None:
+    source = Path(str(package.__file__)).read_text("utf-8")
+    compiled = ModuleType(package.__name__)
+    exec(source.replace("if TYPE_CHECKING:", "if 0:"), vars(compiled))
+    assert all(getattr(compiled, name) is getattr(package, name) for name in package.__all__)

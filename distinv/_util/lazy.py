@@ -1,32 +1,18 @@
-"""Lazy exports: a package lists its public names once, as imports, and loads them on first use."""
+"""Lazy exports: a package loads each of its public names on first use."""
 
-from __future__ import annotations
-
-import dis
-import sys
 from importlib import import_module
+from typing import Any
 
 
-def export_lazily() -> None:
-    """Make the calling package export its public names lazily.
+def export_lazily(namespace: dict[str, Any], exports: dict[str, str]) -> None:
+    """Set a package's `__all__`, `__getattr__` and `__dir__`.
 
-    The public names are those that the package imports from distinv under `if TYPE_CHECKING`. This
-    function sets the package's `__all__`, `__getattr__` and `__dir__`. Call it in the `else`
-    branch, because type checkers accept any misspelled name if they see `__getattr__`.
-
-    The imports are read from the caller's bytecode, as `modulefinder` does. Bytecode is present
-    even in a frozen installation, which has no source or stub files.
+    `exports` maps each module to its names, separated by whitespace. The package imports the same
+    names under `if TYPE_CHECKING`. Call this function in the `else` branch, because type checkers
+    accept any misspelled name if they see `__getattr__`.
     """
-    frame = sys._getframe(1)
-    namespace, package = frame.f_globals, frame.f_globals["__name__"]
-    sources: dict[str, str] = {}
-    source = ""
-    for instruction in dis.get_instructions(frame.f_code):
-        if instruction.opname == "IMPORT_NAME":
-            source = instruction.argval
-        elif instruction.opname == "IMPORT_FROM" and source.startswith("distinv"):
-            sources[instruction.argval] = source
-    del sources[export_lazily.__name__]
+    package = namespace["__name__"]
+    sources = {name: source for source, names in exports.items() for name in names.split()}
 
     def load(name: str) -> object:
         if name not in sources:

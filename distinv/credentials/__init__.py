@@ -32,4 +32,12 @@ if TYPE_CHECKING:
     from distinv.credentials.rights import RIGHTS as RIGHTS
     from distinv.credentials.rights import SETS as SETS
 else:
-    export_lazily()
+    _EXPORTS = {
+        "distinv.credentials.claims": """
+            CLAIMS_BYTES_MAX CREDENTIAL_PREFIX SEEN Claims Credential RevokedName bit_of
+            decode_claims encode_claims encode_revoked is_credential make_claims read_credential
+            revoked_names write_credential
+        """,
+        "distinv.credentials.rights": "RIGHTS SETS",
+    }
+    export_lazily(globals(), _EXPORTS)

@@ -10,6 +10,7 @@ from typing import Literal
 
 from attrs import field, frozen
 
+from distinv.errors import ConfigError
 from distinv.files.headings import heading_of, matches
 
 
@@ -83,5 +84,8 @@ class System:
 @cache
 def systems() -> Sequence[System]:
     """Return all known formats, in the order in which they are tried."""
-    text = files(__package__).joinpath("systems.toml").read_text("utf-8")
+    try:
+        text = files(__package__).joinpath("systems.toml").read_text("utf-8")
+    except FileNotFoundError as error:
+        raise ConfigError(f"{error}; package this program with distinv's data files") from None
     return [System(**each) for each in tomllib.loads(text)["system"]]

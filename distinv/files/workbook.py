@@ -77,7 +77,7 @@ def _interpreter() -> str | None:
 
     Under uWSGI or in a frozen application, `sys.executable` is not an interpreter.
     """
-    if getattr(sys, "frozen", False):
+    if getattr(sys, "frozen", False) or "__compiled__" in globals():  # Nuitka sets only this.
         return None
     if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):
         return sys.executable

@@ -23,4 +23,8 @@ if TYPE_CHECKING:
     from distinv.sync.client import T as T
     from distinv.sync.partitions import PartitionedClient as PartitionedClient
 else:
-    export_lazily()
+    _EXPORTS = {
+        "distinv.sync.client": "Client InventoryClient Key LiveStock T",
+        "distinv.sync.partitions": "PartitionedClient",
+    }
+    export_lazily(globals(), _EXPORTS)

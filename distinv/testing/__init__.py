@@ -28,4 +28,18 @@ if TYPE_CHECKING:
     from distinv.testing.steering import FaultControl as FaultControl
     from distinv.testing.virtual_loop import jumping_loop as jumping_loop
 else:
-    export_lazily()
+    _EXPORTS = {
+        "distinv.testing.clock": "jumping_clock",
+        "distinv.testing.cluster": "MemoryCluster MemoryServer",
+        "distinv.testing.conformance.discovery": "DiscoverySuite",
+        "distinv.testing.conformance.election": "ElectionSuite",
+        "distinv.testing.conformance.multicast": "MulticastSuite",
+        "distinv.testing.conformance.shared_log": "SharedLogSuite",
+        "distinv.testing.conformance.storage": "StorageSuite",
+        "distinv.testing.conformance.transport": "TransportSuite",
+        "distinv.testing.processes": "ServerProcess ServerProcesses",
+        "distinv.testing.simulator.simulation": "Outcome simulate",
+        "distinv.testing.steering": "FaultControl",
+        "distinv.testing.virtual_loop": "jumping_loop",
+    }
+    export_lazily(globals(), _EXPORTS)
