@@ -615,9 +615,9 @@ Cursor: TypeAlias = str | int | tuple[str, str] | tuple[int, int]
 """A position in a list, taken from `Page.next` and passed as `after`."""
 
 
-@frozen
+@frozen(repr=False)
 class Page(Generic[T]):
-    """One page of a list. Iterate over the page to get its items.
+    """One page of a list. To loop over the whole list, use a method such as `iter_ledger`.
 
     To get the following page, pass `next` as the `after` argument. `next` is None on the last page.
     A page that is not the last may still have fewer than `limit` items.
@@ -635,6 +635,12 @@ class Page(Generic[T]):
 
     def __len__(self) -> int:
         return len(self.items)
+
+    def __repr__(self) -> str:
+        # The notice comes first, because debuggers truncate a long repr.
+        more = "" if self.next is None else "<more may follow: use the iter_ method for all rows> "
+        seqs = f"as_of={self.as_of}, archived_to={self.archived_to}"
+        return f"Page({more}items={self.items!r}, next={self.next!r}, {seqs})"
 
 
 @frozen

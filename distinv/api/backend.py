@@ -4,18 +4,18 @@ The store, the client, the partitioned client and `distinv.sync` each have a `Ba
 code gets the backend by calling `backend_of`, so the public classes need not expose its methods.
 
 All backends have the same `async` methods. In a blocking backend, these methods block instead of
-suspending, so `binding.run_now` can run code that awaits them without an event loop.
+suspending, so `blocking.run_now` can run code that awaits them without an event loop.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from distinv.api.calls import Call
+from distinv.api.paging import AsyncStream, Ends, QueryAfter, read_page
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
@@ -29,28 +29,6 @@ if TYPE_CHECKING:  # `files` imports this module, and is loaded on first use.
 
 T = TypeVar("T")
 B_co = TypeVar("B_co", bound="Backend", covariant=True)
-
-
-class AsyncStream(Generic[T]):
-    """An async iterator over values that arrive in batches. It does not need to be closed."""
-
-    def __init__(self, more: Callable[[], Awaitable[Iterable[T] | None]]) -> None:
-        """Create the iterator. The function `more` must return the next batch, or None at the
-        end.
-        """
-        self._more = more
-        self._ready: deque[T] = deque()
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> T:
-        while not self._ready:
-            part = await self._more()
-            if part is None:
-                raise StopAsyncIteration
-            self._ready.extend(part)
-        return self._ready.popleft()
 
 
 class Backend(ABC):
@@ -95,13 +73,10 @@ class Backend(ABC):
         return found
 
     async def query_page(
-        self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
+        self, query_after: QueryAfter[T], after: Cursor | None, ends: Ends | None = None
     ) -> Page[T]:
-        """Return one page of a list that is sorted in log order.
-
-        Partitioned backends use their own cursor format.
-        """
-        return await self.query(query_after(after))
+        """Return one page of a list. Partitioned backends have their own cursor format."""
+        return await read_page(self.query, query_after(after), ends)
 
     @abstractmethod
     async def next_history(self, watch: Watch) -> History:

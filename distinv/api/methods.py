@@ -1,149 +1,32 @@
-"""The inventory's methods: `AsyncInventory`, and `BlockingInventory`, which is derived from it.
+"""`AsyncInventory`, which adds the methods that take several steps to the generated ones.
 
-Single commands and queries are inherited from the builder modules. This module adds the methods
-that take several steps. Both classes share the code of these methods (except `hold`), so that code
-must access `self` only through `self._backend`.
+`BlockingInventory` runs the same code, which must therefore use only `self._backend`.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import (
-    AbstractAsyncContextManager,
-    AbstractContextManager,
-    asynccontextmanager,
-    contextmanager,
-    suppress,
-)
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Any, Literal, ParamSpec, TypeVar, Unpack
+from typing import Literal
 
-from distinv.api import query_builders
-from distinv.api.backend import AsyncStream, Backend
-from distinv.api.binding import Method, blocking, described_as, run_now
-from distinv.api.calls import AsyncCommands, BlockingCommands, CommandOptions
-from distinv.api.query_builders import AsyncQueries, BlockingQueries, ReadOptions, checked
-from distinv.api.values import RejectionError, closed_error
-from distinv.errors import DistinvError
-from distinv.inventory.protocol.rules import LIMITS
+from distinv.api.async_methods import AsyncMethods
+from distinv.api.values import RejectionError
 from distinv.model import (
-    MAIN,
     Change,
     Count,
     ExportReport,
     ImportReport,
-    Level,
-    Lines,
-    Page,
     Progress,
     Receipt,
-    Reservation,
     StatusMeaning,
     UndoReport,
 )
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-PAGE_ROWS = LIMITS.page_rows
-
-
-class AsyncInventory(AsyncCommands, AsyncQueries):
+class AsyncInventory(AsyncMethods):
     """Methods shared by the asynchronous clients."""
-
-    def iter_levels(
-        self,
-        prefix: str = "",
-        location: str | None = None,
-        below: int | None = None,
-        *,
-        at: int | datetime | None = None,
-        **options: Unpack[ReadOptions],
-    ) -> AsyncIterator[Level]:
-        """Iterate over all stock levels, sorted by SKU and location.
-
-        The levels are fetched one page at a time. Each page is a consistent snapshot, but the stock
-        may change between pages. Use `at` or `export` for a snapshot of all levels.
-
-        Args:
-            prefix: Include only SKUs that start with this prefix.
-            location: Include only levels at this location.
-            below: Include only levels with fewer than this many units available.
-            at: Read the stock as it was at this seq or time, as for `list_levels`.
-            **options: See `ReadOptions`. They apply to each page.
-
-        Raises:
-            UnknownLocation: The location does not exist.
-        """
-        checked(options)
-        page: Page[Level] | None = None
-
-        async def more() -> Page[Level] | None:
-            nonlocal page
-            after = None if page is None else page.next
-            if page is None or after is not None:
-                prepared = query_builders.list_levels(
-                    prefix, location, below, after, PAGE_ROWS, at=at, **options
-                )
-                page = await self._backend.query(prepared)
-                return page
-            return None
-
-        return AsyncStream(more)
-
-    @asynccontextmanager
-    async def hold(
-        self,
-        lines: Lines,
-        *,
-        ttl: float = 900.0,
-        location: str = MAIN,
-        locations: Sequence[str] | None = None,
-        split: bool = True,
-        keep: int = 0,
-        **options: Unpack[CommandOptions],
-    ) -> AsyncIterator[Reservation]:
-        """Reserve units for a `with` block, and release them if the block raises an exception.
-
-        Commit or fulfill the reservation inside the block, or it stays held until it expires. If
-        the block raises an exception, even a committed reservation is released. On an asynchronous
-        client, use `async with`.
-
-        Args:
-            lines: Quantities to reserve, as for `reserve`.
-            ttl: Seconds until the reservation expires.
-            location: Location for lines that do not specify one.
-            locations: Locations to choose from instead of `location`, as for `reserve`.
-            split: Whether the order may be taken from several of the `locations`.
-            keep: Number of available units to leave at each level.
-            **options: See `CommandOptions`.
-
-        Yields:
-            The reservation.
-
-        Raises:
-            InsufficientStock: Too few units are available. See `reserve` for its other errors.
-            ReservationClosed: The idempotency key was already used for a reservation that has since
-                ended.
-        """
-        reservation = _still_open(
-            await self.reserve(
-                lines,
-                ttl=ttl,
-                location=location,
-                locations=locations,
-                split=split,
-                keep=keep,
-                **options,
-            )
-        )
-        try:
-            yield reservation
-        except BaseException:
-            await self._backend.release_on_error(partial(self.release, reservation))
-            raise
 
     async def resolve(
         self, key: str, *, timeout: float | None = None
@@ -382,63 +265,3 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         if at is None:
             return await self._backend.export(open_export)
         return await exporting.export_past(self._backend, open_export, at)
-
-
-def _blocking_iterator(method: Method[P, AsyncIterator[T]]) -> Method[P, Iterator[T]]:
-    def iterate(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        stream = method(self, *args, **kwargs)
-
-        async def next_or_none() -> T | None:
-            return await anext(stream, None)
-
-        # Unlike a generator, this iterator can be resumed after an error.
-        return iter(lambda: run_now(next_or_none()), None)
-
-    returns = method.__annotations__["return"].removeprefix("Async")
-    derived: Method[P, Iterator[T]] = described_as(method, iterate, returns)
-    return derived
-
-
-def _still_open(reservation: Reservation) -> Reservation:
-    if reservation.state not in ("held", "committed"):
-        raise closed_error(reservation)
-    return reservation
-
-
-def _blocking_hold(
-    method: Method[P, AbstractAsyncContextManager[Reservation]],
-) -> Method[P, AbstractContextManager[Reservation]]:
-    """Build the blocking version of `hold`, with the signature and docstring of `method`.
-
-    The blocking version has its own implementation. `method` is an async generator, so an event
-    loop that is shutting down could close it while it is still in use.
-    """
-
-    @contextmanager
-    def hold(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[Reservation]:
-        reservation = _still_open(self.reserve(*args, **kwargs))
-        try:
-            yield reservation
-        except BaseException:
-            with suppress(DistinvError):
-                self.release(reservation)
-            raise
-
-    derived: Method[P, AbstractContextManager[Reservation]] = described_as(
-        method, hold, "Iterator[Reservation]"
-    )
-    return derived
-
-
-class BlockingInventory(BlockingCommands, BlockingQueries):
-    """Methods shared by the blocking clients and the store."""
-
-    _backend: Backend
-
-    iter_levels = _blocking_iterator(AsyncInventory.iter_levels)
-    hold = _blocking_hold(AsyncInventory.hold)
-    resolve = blocking(AsyncInventory.resolve)
-    watch = _blocking_iterator(AsyncInventory.watch)
-    import_file = blocking(AsyncInventory.import_file)
-    undo_import = blocking(AsyncInventory.undo_import)
-    export = blocking(AsyncInventory.export)

@@ -1,15 +1,16 @@
 """Query builders: one function per query, which validates and prepares its arguments.
 
-As in `calls`, the builder holds the only signature and docstring of its query, and the methods at
-the end of this module are derived from it. To add a query, write its builder and list it in
-`AsyncQueries` and `BlockingQueries`. Builders that are not listed there are internal.
+As in `calls`, the builder holds the only signature and docstring of its query.
+tools/generate_methods.py writes a method for each builder that takes `**options` (except
+`resolve`), and also an iterator if it returns a `Page`. The other builders are internal.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypedDict, TypeVar, Unpack
+from inspect import isfunction
+from typing import Any, Generic, TypedDict, TypeVar, Unpack
 
 import msgspec
 
@@ -23,7 +24,6 @@ from distinv.api.arguments import (
     text,
     time_us_of,
 )
-from distinv.api.binding import AsyncMethod, blocking, described_as, value_type
 from distinv.api.past_arguments import moment_of, pinning_cursor, split_cursor
 from distinv.api.values import (
     UNKNOWN_QUERY,
@@ -60,10 +60,6 @@ from distinv.model import (
     ReservationState,
 )
 
-if TYPE_CHECKING:  # `backend` imports this module.
-    from distinv.api.backend import Backend
-
-P = ParamSpec("P")
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
@@ -387,8 +383,8 @@ def ledger(
         **options: See `ReadOptions`.
 
     Raises:
-        InvalidRequest: `since`, `until` or `after` refers to history that was lost in a restore or
-            has been archived, or `until` is a seq that does not exist yet.
+        InvalidRequest: The range starts or ends in history that was lost in a restore or has been
+            archived, or `until` is a seq that does not exist yet.
     """
     at = isinstance(since, datetime)
     query = queries.LedgerQuery(
@@ -667,84 +663,9 @@ def _prepare_page(
     return _prepare(query, options, lambda page: Page(tuple(rows(page)), page.next, page.seq))
 
 
-# --- Derived methods --------------------------------------------------------------------------
-
-
-def _method(build: Callable[P, PreparedQuery[T]]) -> AsyncMethod[P, T]:
-    """Turn a query builder into an async method that runs the query and returns its result."""
-
-    async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> T:
-        return await self._backend.query_fully(build(*args, **kwargs))
-
-    method: AsyncMethod[P, T] = described_as(build, query, value_type(build))
-    return method
-
-
-def _log_method(build: Callable[P, PreparedQuery[Page[T]]]) -> AsyncMethod[P, Page[T]]:
-    """Turn a query builder into an async method that lists rows in log order.
-
-    The backend determines the format of the `after` cursor.
-    """
-
-    async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> Page[T]:
-        def query_after(cursor: Cursor | None) -> PreparedQuery[Page[T]]:
-            kwargs["after"] = cursor
-            return build(*args, **kwargs)
-
-        return await self._backend.query_page(query_after, kwargs.get("after"))
-
-    method: AsyncMethod[P, Page[T]] = described_as(build, query, value_type(build))
-    return method
-
-
-class AsyncQueries:
-    """Query methods of the asynchronous clients."""
-
-    _backend: Backend
-
-    level = _method(level)
-    levels = _method(levels)
-    available = _method(available)
-    get_item = _method(get_item)
-    find_items = _method(find_items)
-    list_items = _method(list_items)
-    list_locations = _method(list_locations)
-    list_levels = _method(list_levels)
-    ledger = _log_method(ledger)
-    digest = _method(digest)
-    get_reservation = _method(get_reservation)
-    list_reservations = _log_method(list_reservations)
-    get_count = _method(get_count)
-    list_counts = _method(list_counts)
-    list_uncounted = _method(list_uncounted)
-    list_low_stock = _method(list_low_stock)
-    list_reorder_points = _method(list_reorder_points)
-    get_reorder_point = _method(get_reorder_point)
-
-
-class BlockingQueries:
-    """Query methods of the blocking clients and the store."""
-
-    level = blocking(AsyncQueries.level)
-    levels = blocking(AsyncQueries.levels)
-    available = blocking(AsyncQueries.available)
-    get_item = blocking(AsyncQueries.get_item)
-    find_items = blocking(AsyncQueries.find_items)
-    list_items = blocking(AsyncQueries.list_items)
-    list_locations = blocking(AsyncQueries.list_locations)
-    list_levels = blocking(AsyncQueries.list_levels)
-    ledger = blocking(AsyncQueries.ledger)
-    digest = blocking(AsyncQueries.digest)
-    get_reservation = blocking(AsyncQueries.get_reservation)
-    list_reservations = blocking(AsyncQueries.list_reservations)
-    get_count = blocking(AsyncQueries.get_count)
-    list_counts = blocking(AsyncQueries.list_counts)
-    list_uncounted = blocking(AsyncQueries.list_uncounted)
-    list_low_stock = blocking(AsyncQueries.list_low_stock)
-    list_reorder_points = blocking(AsyncQueries.list_reorder_points)
-    get_reorder_point = blocking(AsyncQueries.get_reorder_point)
-
-
 BUILDERS: dict[str, Callable[..., PreparedQuery[Any]]] = {
-    name: globals()[name] for name in vars(AsyncQueries) if not name.startswith("_")
+    name: each
+    for name, each in globals().items()
+    if isfunction(each) and each.__annotations__.get("options") == "Unpack[ReadOptions]"
+    if each is not resolve
 }

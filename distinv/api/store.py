@@ -11,8 +11,8 @@ from typing import Any, Self, TypeVar
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
+from distinv.api.blocking_methods import BlockingInventory
 from distinv.api.calls import Call
-from distinv.api.methods import BlockingInventory
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.store_clock import StoreClock, system_clock_us
 from distinv.api.values import RejectionError

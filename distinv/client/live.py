@@ -19,7 +19,7 @@ from attrs import evolve
 
 from distinv._util.eventloop import close_stack
 from distinv.api.backend import backend_of
-from distinv.api.methods import PAGE_ROWS
+from distinv.api.paging import PAGE_ROWS
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient

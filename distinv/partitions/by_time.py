@@ -8,7 +8,7 @@ stay in order.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from datetime import datetime
 from heapq import merge
 from itertools import islice
@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from distinv.api.paging import Ends, QueryAfter, read_page
 from distinv.api.query_builders import PreparedQuery
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.queries import LedgerQuery, ReservationsQuery
@@ -24,6 +25,7 @@ from distinv.model import Cursor, LedgerEntry, Page, Reservation
 from distinv.partitions.reading import query_partition
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ
+from distinv.partitions.routing import global_id
 
 T = TypeVar("T")
 
@@ -33,8 +35,9 @@ _decode = msgspec.json.Decoder(dict[int, int | tuple[int, int] | None]).decode
 async def page_by_time(
     requests: Requests,
     numbers: Collection[int],
-    query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]],
+    query_after: QueryAfter[T],
     after: Cursor | None,
+    ends: Ends | None,
 ) -> Page[T]:
     """Return the next merged page. Raises InvalidRequest if `after` is not a merged cursor."""
     cursors = _cursors(after, numbers)
@@ -42,9 +45,12 @@ async def page_by_time(
     assert isinstance(query, LedgerQuery | ReservationsQuery)
 
     async def read(number: int, limit: int) -> Page[T]:
-        prepared = query_after(cursors[number])
-        limited: Any = prepared.query
-        return prepared.read(await query_partition(requests, number, replace(limited, limit=limit)))
+        async def run(prepared: PreparedQuery[Page[T]]) -> Page[T]:
+            return prepared.read(await query_partition(requests, number, prepared.query))
+
+        whole = query_after(cursors[number])
+        limited = replace(whole, query=replace(whole.query, limit=limit))
+        return await read_page(run, limited, ends, global_id(number, 0))
 
     async def read_first(number: int) -> Page[T]:
         """Return the rows that one partition contributes to the merged page.

@@ -28,9 +28,10 @@ from msgspec.structs import replace
 
 from distinv._util.eventloop import Detached, close_stack
 from distinv.api.arguments import rows_of, text
-from distinv.api.backend import AsyncStream, Backend, backend_of
+from distinv.api.backend import Backend, backend_of
 from distinv.api.calls import Call
 from distinv.api.methods import AsyncInventory
+from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.api.query_builders import PreparedQuery, ReadOptions
 from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
@@ -49,7 +50,7 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import Kind, Operation, Ship, parse_session_key
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.queries import History, LedgerQuery
+from distinv.inventory.protocol.queries import History, LedgerQuery, ReservationsQuery
 from distinv.inventory.protocol.rules import LIMITS, check_sku, check_text
 from distinv.model import (
     Change,
@@ -379,15 +380,16 @@ class PartitionedBackend(Backend):
             return prepared.read(await reading.answer(requests, prepared.query, parts))
 
     async def query_page(
-        self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
+        self, query_after: QueryAfter[T], after: Cursor | None, ends: Ends | None = None
     ) -> Page[T]:
         first = query_after(None)
         query, options = first.query, first.options
-        if isinstance(query, LedgerQuery) and query.sku is not None:
-            return await self.query(query_after(after))
+        is_whole_ledger = isinstance(query, LedgerQuery) and query.sku is None
+        if not is_whole_ledger and not isinstance(query, ReservationsQuery):
+            return await super().query_page(query_after, after, ends)
         parts = reading.split_query(query, len(self._clients))
         async with self._reads(parts, options) as requests:
-            return await page_by_time(requests, parts, query_after, after)
+            return await page_by_time(requests, parts, query_after, after, ends)
 
     @asynccontextmanager
     async def _reads(

@@ -27,7 +27,7 @@ from distinv._util.scratch import scratch_dir
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend, backend_of
-from distinv.api.binding import run_now
+from distinv.api.blocking import run_now
 from distinv.api.calls import Call
 from distinv.api.store import InventoryStore
 from distinv.api.values import receipt_of

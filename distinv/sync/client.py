@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypeVar
 
 import anyio
 import anyio.lowlevel
@@ -17,9 +17,8 @@ from attrs import frozen
 from distinv._util.deprecation import renamed_members
 from distinv._util.forks import process_key
 from distinv.api.backend import Backend, backend_of
-from distinv.api.binding import AsyncMethod, Method, described_as
+from distinv.api.blocking_methods import BlockingInventory
 from distinv.api.calls import Call
-from distinv.api.methods import BlockingInventory
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
 from distinv.api.values import RejectionError
@@ -33,6 +32,7 @@ from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.model import Receipt
+from distinv.sync.cluster_methods import ClusterMethods
 from distinv.sync.direct import DirectCalls
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.events import Notice
@@ -42,7 +42,6 @@ if TYPE_CHECKING:  # Most programs need neither, so avoid the cost of importing 
 
     from distinv.partitions.client import PartitionedClient
 
-_P = ParamSpec("_P")
 T = TypeVar("T")
 Client = TypeVar("Client", client.InventoryClient, "PartitionedClient")
 Key: TypeAlias = bytes | str | os.PathLike[str]
@@ -211,21 +210,8 @@ class Threaded(BlockingInventory, Generic[Client]):
         self._backend.close()
 
 
-def in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
-    """Turn a method of the asynchronous client into a blocking method that runs it in the event
-    loop.
-    """
-
-    def run(self: Threaded[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> Any:
-        return self._backend.call(lambda entered: getattr(entered, name)(*args, **kwargs))
-
-    name = method.__name__
-    derived: Method[_P, T] = described_as(method, run, method.__annotations__["return"])
-    return derived
-
-
 @renamed_members(noticed="warnings", dismiss_server="decommission_server")
-class InventoryClient(Threaded[client.InventoryClient]):
+class InventoryClient(Threaded[client.InventoryClient], ClusterMethods):
     """Blocking client of a cluster.
 
     It has the same methods, results and errors as `distinv.InventoryClient`. Every command accepts
@@ -285,23 +271,6 @@ class InventoryClient(Threaded[client.InventoryClient]):
             tracer=tracer,
         )
         self._backend = ThreadBackend(make, backend)
-
-    cluster = in_loop(client.InventoryClient.cluster)
-    status = in_loop(client.InventoryClient.status)
-    promote_server = in_loop(client.InventoryClient.promote_server)
-    remove_server = in_loop(client.InventoryClient.remove_server)
-    decommission_server = in_loop(client.InventoryClient.decommission_server)
-    check_commits = in_loop(client.InventoryClient.check_commits)
-    whoami = in_loop(client.InventoryClient.whoami)
-    revoke_credentials = in_loop(client.InventoryClient.revoke_credentials)
-    allow_credentials = in_loop(client.InventoryClient.allow_credentials)
-    revoked = in_loop(client.InventoryClient.revoked)
-    add_key = in_loop(client.InventoryClient.add_key)
-    use_key = in_loop(client.InventoryClient.use_key)
-    drop_key = in_loop(client.InventoryClient.drop_key)
-    transfer_leadership = in_loop(client.InventoryClient.transfer_leadership)
-    switch = in_loop(client.InventoryClient.switch)
-    limits = in_loop(client.InventoryClient.limits)
 
     @property
     def servers(self) -> tuple[KnownServer, ...]:

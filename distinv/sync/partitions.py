@@ -6,11 +6,12 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from distinv.api.backend import AsyncStream, backend_of
-from distinv.api.query_builders import PreparedQuery
+from distinv.api.backend import backend_of
+from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.model import Change, Cursor, ExportReport, Line, Lines, Page, Progress
 from distinv.partitions import client as partitioned
-from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow, in_loop
+from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow
+from distinv.sync.partition_methods import PartitionMethods
 
 if TYPE_CHECKING:  # `files` is loaded on first use.
     from distinv.files.exporting import ConsistentExport
@@ -26,9 +27,9 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
     is_partitioned = True
 
     async def query_page(
-        self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
+        self, query_after: QueryAfter[T], after: Cursor | None, ends: Ends | None = None
     ) -> Page[T]:
-        return self.call(lambda client: backend_of(client).query_page(query_after, after))
+        return self.call(lambda client: backend_of(client).query_page(query_after, after, ends))
 
     def watch(self, *arguments: Any, **keywords: Any) -> AsyncStream[Change | Progress]:
         changes = backend_of(self.connection().client).watch(*arguments, **keywords)
@@ -42,7 +43,7 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
         return self.call(lambda client: backend_of(client).export(open_export))
 
 
-class PartitionedClient(Threaded[partitioned.PartitionedClient]):
+class PartitionedClient(Threaded[partitioned.PartitionedClient], PartitionMethods):
     """Blocking version of `distinv.PartitionedClient`.
 
     It connects and closes in the same way as `distinv.sync.InventoryClient`.
@@ -83,5 +84,3 @@ class PartitionedClient(Threaded[partitioned.PartitionedClient]):
     def split(self, lines: Lines) -> list[list[Line]]:
         """Split lines into groups, each of which belongs to a single partition."""
         return self._backend.connection().client.split(lines)
-
-    finish_orders = in_loop(partitioned.PartitionedClient.finish_orders)

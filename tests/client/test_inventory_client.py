@@ -138,7 +138,7 @@ async def test_stock_methods() -> None:
 
 
 async def test_iter_levels_reads_all_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("distinv.api.methods.PAGE_ROWS", 2)
+    monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 2)
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         skus = [f"sku-{number}" for number in range(5)]

@@ -35,7 +35,14 @@ def _drawn(name: str) -> Callable[[InventoryClient], Any]:
 
 CALLS: dict[str, Callable[[InventoryClient], Any]] = {
     **{name: _drawn(name) for name in [*COMMANDS, *QUERIES]},
+    "iter_counts": lambda client: anext(client.iter_counts()),
+    "iter_items": lambda client: anext(client.iter_items()),
+    "iter_ledger": lambda client: anext(client.iter_ledger()),
     "iter_levels": lambda client: anext(client.iter_levels()),
+    "iter_low_stock": lambda client: anext(client.iter_low_stock()),
+    "iter_reorder_points": lambda client: anext(client.iter_reorder_points()),
+    "iter_reservations": lambda client: anext(client.iter_reservations()),
+    "iter_uncounted": lambda client: anext(client.iter_uncounted(1)),
     "execute": lambda client: client.execute([calls.ship(_LINES)]),
     "hold": lambda client: client.hold(_LINES).__aenter__(),
     "resolve": lambda client: client.resolve("order 1"),

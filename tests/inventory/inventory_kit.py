@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from distinv.api.backend import backend_of
-from distinv.api.binding import run_now
+from distinv.api.blocking import run_now
 from distinv.api.calls import Call
 from distinv.api.store import InventoryStore
 from distinv.config import Limits

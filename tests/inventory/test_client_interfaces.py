@@ -15,7 +15,7 @@ from attrs import frozen
 import distinv
 import distinv.sync
 from distinv.api import calls, query_builders
-from distinv.api.binding import run_now
+from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
 from distinv.api.methods import AsyncInventory
 from distinv.api.query_builders import ReadOptions
@@ -76,9 +76,7 @@ def shape(function: Any) -> list[Parameter]:
 
 def returns(face: type, method: Any) -> str:
     """Return a method's return type, spelled as on the page."""
-    annotation = str(method.__annotations__["return"])
-    if method.__name__ == "hold":  # A decorator turns `hold` into a context manager.
-        annotation = annotation.replace("Iterator", "ContextManager")
+    annotation = str(method.__annotations__["return"]).removeprefix("Abstract")
     return annotation.removeprefix("Async") if face is ASYNC else annotation
 
 
@@ -101,7 +99,7 @@ def test_method_matches_its_documented_signature(face: type, documented: Documen
 def test_only_the_async_client_has_async_methods(face: type) -> None:
     for name in sorted(PUBLIC):
         method = getattr(face, name)
-        iterates = str(method.__annotations__["return"]).startswith("AsyncIterator")
+        iterates = str(method.__annotations__["return"]).startswith(("Async", "AbstractAsync"))
         waits = inspect.iscoroutinefunction(method) or iterates
         assert waits == (face is ASYNC), name
 
@@ -145,10 +143,10 @@ def test_every_command_builder_is_exported() -> None:
 
 @pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
 def test_every_builder_is_exposed_as_a_method(face: type) -> None:
-    """Each builder must be listed in both classes at the end of its file."""
     for name, builder in (calls.BUILDERS | query_builders.BUILDERS).items():
-        assert getattr(face, name).__qualname__ == builder.__qualname__
-        assert getattr(face, name).__doc__ == builder.__doc__
+        method = getattr(face, name)
+        assert shape(method) == shape(builder)
+        assert {*inspect.getdoc(method).splitlines()} >= {*inspect.getdoc(builder).splitlines()}
 
 
 def test_sync_client_has_every_method_of_the_async_client() -> None:

@@ -27,7 +27,7 @@ from distinv import (
 )
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
-from distinv.api.binding import run_now
+from distinv.api.blocking import run_now
 from distinv.api.calls import Call
 from distinv.api.values import receipt_of
 from distinv.config import SECOND, Limits

@@ -13,7 +13,7 @@ from inventory_kit import CheckedStore, Log, outcome
 from distinv import ItemNotEmpty, LowStock, Rejected, StaleVersion, UnknownItem, calls
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
-from distinv.api.binding import run_now
+from distinv.api.blocking import run_now
 from distinv.api.stock_copy import StockCopy
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_second

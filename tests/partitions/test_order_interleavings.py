@@ -29,7 +29,7 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
-from distinv.api.binding import run_now
+from distinv.api.blocking import run_now
 from distinv.inventory.protocol.commands import Fulfill
 from distinv.partitions.finishing import finish_all
 from distinv.partitions.ordering import Order

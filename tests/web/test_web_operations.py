@@ -18,7 +18,8 @@ pytestmark = pytest.mark.anyio
 def test_every_client_method_has_a_route():
     methods = {name for name, _ in inspect.getmembers(InventoryClient, inspect.isfunction)}
     missing = {name for name in methods if name[0] != "_"} - {each.name for each in app.OPERATIONS}
-    under_other_names = {"hold", "iter_levels", "resolve", "status", "counters", "check_commits"}
+    under_other_names = {"hold", "resolve", "status", "counters", "check_commits"}
+    under_other_names |= {name for name in methods if name.startswith("iter_")}
     under_other_names.add("decommission_server")  # Its released operation id is `dismiss_server`.
     without_route = {"add_key", "use_key", "drop_key", "limits", "open", "aclose", "undo_import"}
     assert missing == under_other_names | without_route

@@ -1,0 +1,103 @@
+"""The `hold` context managers. The methods of that name are generated from `hold`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import (
+    asynccontextmanager,
+    contextmanager,
+    suppress,
+)
+from functools import partial
+from typing import TYPE_CHECKING, Any, Unpack
+
+from distinv.api.backend import backend_of
+from distinv.api.calls import CommandOptions
+from distinv.api.values import closed_error
+from distinv.errors import DistinvError
+from distinv.model import (
+    MAIN,
+    Lines,
+    Reservation,
+)
+
+if TYPE_CHECKING:  # These modules import this one.
+    from distinv.api.async_methods import AsyncMethods
+    from distinv.api.blocking_methods import BlockingInventory
+
+
+@asynccontextmanager
+async def hold(
+    inventory: AsyncMethods,
+    lines: Lines,
+    *,
+    ttl: float = 900.0,
+    location: str = MAIN,
+    locations: Sequence[str] | None = None,
+    split: bool = True,
+    keep: int = 0,
+    **options: Unpack[CommandOptions],
+) -> AsyncIterator[Reservation]:
+    """Reserve units for a `with` block, and release them if the block raises an exception.
+
+    Commit or fulfill the reservation inside the block, or it stays held until it expires. If
+    the block raises an exception, even a committed reservation is released. On an asynchronous
+    client, use `async with`.
+
+    Args:
+        lines: Quantities to reserve, as for `reserve`.
+        ttl: Seconds until the reservation expires.
+        location: Location for lines that do not specify one.
+        locations: Locations to choose from instead of `location`, as for `reserve`.
+        split: Whether the order may be taken from several of the `locations`.
+        keep: Number of available units to leave at each level.
+        **options: See `CommandOptions`.
+
+    Yields:
+        The reservation.
+
+    Raises:
+        InsufficientStock: Too few units are available. See `reserve` for its other errors.
+        ReservationClosed: The idempotency key was already used for a reservation that has since
+            ended.
+    """
+    reservation = _still_open(
+        await inventory.reserve(
+            lines,
+            ttl=ttl,
+            location=location,
+            locations=locations,
+            split=split,
+            keep=keep,
+            **options,
+        )
+    )
+    try:
+        yield reservation
+    except BaseException:
+        await backend_of(inventory).release_on_error(partial(inventory.release, reservation))
+        raise
+
+
+@contextmanager
+def blocking_hold(
+    inventory: BlockingInventory, lines: Lines, **arguments: Any
+) -> Iterator[Reservation]:
+    """Blocking version of `hold`.
+
+    It cannot use that async generator, because an event loop that is shutting down could close the
+    generator while it is still in use.
+    """
+    reservation = _still_open(inventory.reserve(lines, **arguments))
+    try:
+        yield reservation
+    except BaseException:
+        with suppress(DistinvError):
+            inventory.release(reservation)
+        raise
+
+
+def _still_open(reservation: Reservation) -> Reservation:
+    if reservation.state not in ("held", "committed"):
+        raise closed_error(reservation)
+    return reservation
