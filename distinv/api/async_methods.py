@@ -370,6 +370,8 @@ class AsyncMethods:
         self,
         reservation: int | Reservation,
         lines: Lines | None = None,
+        *,
+        if_held: bool = False,
         **options: Unpack[CommandOptions],
     ) -> Reservation:
         """Release a reservation or a part of it, making the units available again.
@@ -380,6 +382,7 @@ class AsyncMethods:
             reservation: The reservation or its id.
             lines: Quantities to release, or None for all that are open. Releasing the last open unit
                 ends the reservation.
+            if_held: Raise `Rejected` unless the reservation is still held. Not allowed with `lines`.
             **options: See `CommandOptions`.
 
         Returns:
@@ -392,7 +395,7 @@ class AsyncMethods:
         """
         timeout = options.pop("timeout", None)
         return await calls.send(
-            self._backend, calls.release(reservation, lines, **options), timeout
+            self._backend, calls.release(reservation, lines, if_held=if_held, **options), timeout
         )
 
     async def fulfill(
@@ -1468,8 +1471,9 @@ class AsyncMethods:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
         Commit or fulfill the reservation inside the block, or it stays held until it expires. If
-        the block raises an exception, even a committed reservation is released. On an asynchronous
-        client, use `async with`.
+        the block raises an exception, even a committed reservation is released, but never one
+        that another attempt with the same idempotency key has committed. See "Repeated checkouts"
+        in the manual. On an asynchronous client, use `async with`.
 
         Args:
             lines: Quantities to reserve, as for `reserve`.

@@ -178,6 +178,7 @@ class AsyncMethods:
         reservation: int | Reservation,
         lines: Lines | None = None,
         *,
+        if_held: bool = False,
         reason: str | None = None,
         reference: str | None = None,
         note: str | None = None,

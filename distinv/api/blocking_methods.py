@@ -398,6 +398,8 @@ class BlockingInventory:
         self,
         reservation: int | Reservation,
         lines: Lines | None = None,
+        *,
+        if_held: bool = False,
         **options: Unpack[CommandOptions],
     ) -> Reservation:
         """Release a reservation or a part of it, making the units available again.
@@ -408,6 +410,7 @@ class BlockingInventory:
             reservation: The reservation or its id.
             lines: Quantities to release, or None for all that are open. Releasing the last open unit
                 ends the reservation.
+            if_held: Raise `Rejected` unless the reservation is still held. Not allowed with `lines`.
             **options: See `CommandOptions`.
 
         Returns:
@@ -420,7 +423,11 @@ class BlockingInventory:
         """
         timeout = options.pop("timeout", None)
         return run_now(
-            calls.send(self._backend, calls.release(reservation, lines, **options), timeout)
+            calls.send(
+                self._backend,
+                calls.release(reservation, lines, if_held=if_held, **options),
+                timeout,
+            )
         )
 
     def fulfill(
@@ -1783,8 +1790,9 @@ class BlockingInventory:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
         Commit or fulfill the reservation inside the block, or it stays held until it expires. If
-        the block raises an exception, even a committed reservation is released. On an asynchronous
-        client, use `async with`.
+        the block raises an exception, even a committed reservation is released, but never one
+        that another attempt with the same idempotency key has committed. See "Repeated checkouts"
+        in the manual. On an asynchronous client, use `async with`.
 
         Args:
             lines: Quantities to reserve, as for `reserve`.

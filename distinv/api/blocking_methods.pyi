@@ -188,6 +188,7 @@ class BlockingInventory:
         reservation: int | Reservation,
         lines: Lines | None = None,
         *,
+        if_held: bool = False,
         reason: str | None = None,
         reference: str | None = None,
         note: str | None = None,

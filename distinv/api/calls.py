@@ -57,6 +57,7 @@ from distinv.api.builders.stocktakes import (
     record_count,
     remove_from_count,
 )
+from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
 from distinv.api.values import (
     reading_replayed_result,
@@ -166,10 +167,13 @@ BUILDERS: dict[str, Callable[..., Call[Any]]] = {
 async def send(backend: Backend, call: Call[Any], timeout: float | None) -> Any:
     """Send the command of a method, and return the method's result."""
     if call.sellable_by_default:
-        value, accepted = await backend.send(with_outcome(call), timeout)
+        value, accepted = await send_observed(backend, with_outcome(call), timeout)
         warn_if_reopened(call, accepted)
         return value
-    value = await backend.send(call, timeout)
+    if OPEN_ATTEMPTS:
+        value = await send_observed(backend, call, timeout)
+    else:
+        value = await backend.send(call, timeout)
     if isinstance(value, (Reservation, Count)) and value.replayed:
         if isinstance(call.operations[0], commands.FulfillLines):
             return value  # Its version identifies the shipment for `reverse`.

@@ -12,8 +12,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
 
 from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
-from distinv.api.values import closed_error
+from distinv.api.hold_attempts import HoldAttempt
 from distinv.errors import DistinvError
 from distinv.model import (
     MAIN,
@@ -41,8 +42,9 @@ async def hold(
     """Reserve units for a `with` block, and release them if the block raises an exception.
 
     Commit or fulfill the reservation inside the block, or it stays held until it expires. If
-    the block raises an exception, even a committed reservation is released. On an asynchronous
-    client, use `async with`.
+    the block raises an exception, even a committed reservation is released, but never one
+    that another attempt with the same idempotency key has committed. See "Repeated checkouts"
+    in the manual. On an asynchronous client, use `async with`.
 
     Args:
         lines: Quantities to reserve, as for `reserve`.
@@ -61,22 +63,17 @@ async def hold(
         ReservationClosed: The idempotency key was already used for a reservation that has since
             ended.
     """
-    reservation = _still_open(
-        await inventory.reserve(
-            lines,
-            ttl=ttl,
-            location=location,
-            locations=locations,
-            split=split,
-            keep=keep,
-            **options,
-        )
+    reservation = await inventory.reserve(
+        lines, ttl=ttl, location=location, locations=locations, split=split, keep=keep, **options
     )
-    try:
-        yield reservation
-    except BaseException:
-        await backend_of(inventory).release_on_error(partial(inventory.release, reservation))
-        raise
+    attempt = HoldAttempt(backend_of(inventory), reservation, options.get("idempotency_key"))
+    with attempt.observing():
+        reservation = await attempt.join(options.get("timeout"))
+        try:
+            yield reservation
+        except BaseException:
+            await attempt.backend.release_on_error(partial(attempt.undo, inventory.release))
+            raise
 
 
 @contextmanager
@@ -88,16 +85,17 @@ def blocking_hold(
     It cannot use that async generator, because an event loop that is shutting down could close the
     generator while it is still in use.
     """
-    reservation = _still_open(inventory.reserve(lines, **arguments))
-    try:
-        yield reservation
-    except BaseException:
-        with suppress(DistinvError):
-            inventory.release(reservation)
-        raise
 
+    async def release(reservation: Reservation, **options: Any) -> None:
+        inventory.release(reservation, **options)
 
-def _still_open(reservation: Reservation) -> Reservation:
-    if reservation.state not in ("held", "committed"):
-        raise closed_error(reservation)
-    return reservation
+    reservation = inventory.reserve(lines, **arguments)
+    attempt = HoldAttempt(backend_of(inventory), reservation, arguments.get("idempotency_key"))
+    with attempt.observing():
+        reservation = run_now(attempt.join(arguments.get("timeout")))
+        try:
+            yield reservation
+        except BaseException:
+            with suppress(DistinvError):
+                run_now(attempt.undo(release))
+            raise

@@ -19,6 +19,7 @@ from distinv.api.builders.base import Call, CommandOptions, call_of
 from distinv.api.values import (
     last_reservation,
 )
+from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import LineRow
 from distinv.model import (
@@ -206,7 +207,11 @@ def commit(reservation: int | Reservation, **options: Unpack[CommandOptions]) ->
 
 
 def release(
-    reservation: int | Reservation, lines: Lines | None = None, **options: Unpack[CommandOptions]
+    reservation: int | Reservation,
+    lines: Lines | None = None,
+    *,
+    if_held: bool = False,
+    **options: Unpack[CommandOptions],
 ) -> Call[Reservation]:
     """Release a reservation or a part of it, making the units available again.
 
@@ -216,6 +221,7 @@ def release(
         reservation: The reservation or its id.
         lines: Quantities to release, or None for all that are open. Releasing the last open unit
             ends the reservation.
+        if_held: Raise `Rejected` unless the reservation is still held. Not allowed with `lines`.
         **options: See `CommandOptions`.
 
     Returns:
@@ -227,6 +233,10 @@ def release(
         UnknownReservation: The reservation does not exist.
     """
     number, about = id_of(reservation), metadata_of(options)
+    if flag("if_held", if_held):
+        if lines is not None:
+            raise InvalidRequest("if_held releases a whole reservation, so omit the lines.")
+        return call_of(commands.ReleaseIfHeld(number, about), options, last_reservation)
     if lines is None:
         return call_of(commands.Release(number, about), options, last_reservation)
     return call_of(commands.ReleaseLines(number, rows_of(lines), about), options, last_reservation)

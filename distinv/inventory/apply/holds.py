@@ -40,6 +40,7 @@ from distinv.inventory.protocol.commands import (
     Metadata,
     Operation,
     Release,
+    ReleaseIfHeld,
     ReleaseLines,
     Reserve,
 )
@@ -161,6 +162,14 @@ def _release(transaction: Transaction, operation: Release) -> None:
         return
     if row.state == State.FULFILLED:
         row = _open(transaction, operation.reservation)  # This raises the appropriate rejection.
+    release(transaction, row, operation.about)
+
+
+@applies(ReleaseIfHeld)
+def _release_if_held(transaction: Transaction, operation: ReleaseIfHeld) -> None:
+    row = _open(transaction, operation.reservation)
+    if row.state != State.HELD:
+        raise OperationRejected(Reason.RESERVATION_NOT_HELD, row.id)
     release(transaction, row, operation.about)
 
 

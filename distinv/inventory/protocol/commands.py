@@ -798,6 +798,22 @@ class ApplyCountIfUnchanged(BaseOperation, frozen=True, tag=33):
         return [OfStocktake(self.count)]
 
 
+@operation(
+    since=4, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, bounded=True
+)
+class ReleaseIfHeld(BaseOperation, frozen=True, tag=34):
+    """`Release`, but rejected unless the reservation is held."""
+
+    reservation: int
+    about: Metadata = NO_METADATA
+
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
+
+    def touches(self) -> Sequence[Target]:
+        return [OfReservation(self.reservation)]
+
+
 require_all(BaseOperation.__subclasses__(), OPERATION_SINCE, "declare it with @operation(...)")
 
 if TYPE_CHECKING:

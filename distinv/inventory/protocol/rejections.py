@@ -153,6 +153,7 @@ class Reason(IntEnum):
     STORE_DAMAGED = 98
     KEY_OF_LOST_COMMAND = 99
     SEQ_LOST = 100
+    RESERVATION_NOT_HELD = 101
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -322,6 +323,7 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         "Goods that are not restocked go to no location. Pass either location or restock=False.",
     ),
     Reason.RESERVATION_VERSION: (StaleVersion, "Reservation {} has version {}, not {}."),
+    Reason.RESERVATION_NOT_HELD: (Rejected, "Reservation {} is committed or waiting, not held."),
     Reason.NOT_OPEN: (QuantityExceeded, "Reservation {} has fewer units open than requested."),
     Reason.NOT_RETURNABLE: (QuantityExceeded, "Seq {} has fewer units left to reverse."),
     Reason.NOT_A_SALE: (

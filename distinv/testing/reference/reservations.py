@@ -139,8 +139,17 @@ def _draw_part(draw: Draw, state: State) -> Row:
     return {"reservation": number} | draw.one({}, {"lines": lines}, {"lines": lines})
 
 
-@command(_draw_part, after="reserve")
-def release(state: State, reservation: int, lines: Lines | None = None) -> Row:
+def _draw_release(draw: Draw, state: State) -> Row:
+    part = _draw_part(draw, state)
+    return draw.one(part, part, {"reservation": part["reservation"], "if_held": True})
+
+
+@command(_draw_release, after="reserve")
+def release(
+    state: State, reservation: int, lines: Lines | None = None, if_held: bool = False
+) -> Row:
+    if if_held and _open_reservation(state, reservation)["state"] != "held":
+        raise Rejection("rejected")
     if lines is not None:
         row = _open_reservation(state, reservation)
         part = _part(row, lines, row["lines"][::-1])  # The least preferred locations go first.
