@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from operator import index
-from typing import Any
+from typing import Any, TypeAlias
+from uuid import UUID
 
 from distinv.config import SECOND
 from distinv.errors import InvalidRequest
@@ -17,10 +18,21 @@ from distinv.inventory.protocol.commands import LineRow, Metadata, NeverLate, So
 from distinv.inventory.protocol.rules import LIMITS, check_text
 from distinv.model import EPOCH, MAIN, AttributeValue, Count, Cursor, Line, Lines, Reservation
 
+Timeout: TypeAlias = float | timedelta | None
+
 
 def text(value: Any) -> Any:
     """Convert a `str` subclass (from an enum or NumPy, say) to `str`; pass other values through."""
     return str.__str__(value) if type(value) is not str and isinstance(value, str) else value
+
+
+def text_id(value: Any) -> Any:
+    """Like `text`, but also convert a UUID. This is for keys and references."""
+    return str(value) if isinstance(value, UUID) else text(value)
+
+
+def seconds_of(duration: float | timedelta) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
 def exact_int(value: Any) -> Any:
@@ -89,18 +101,20 @@ def metadata_of(options: Mapping[str, Any]) -> Metadata:
         at = NeverLate(at)
     if reason is None and reference is None and note is None and at is None:
         return commands.NO_METADATA
+    if type(reference) is not str:
+        reference = text_id(reference)
     return Metadata(
-        "" if reason is None else _text_option("A reason", reason),
-        "" if reference is None else _text_option("A reference", reference),
-        "" if note is None else _text_option("A note", note),
+        "" if reason is None else _text_option("A reason", reason, LIMITS.reason_chars),
+        "" if reference is None else _text_option("A reference", reference, LIMITS.reference_chars),
+        "" if note is None else _text_option("A note", note, LIMITS.note_chars),
         at,
     )
 
 
-def _text_option(what: str, value: Any) -> Any:
+def _text_option(what: str, value: Any, most: int) -> Any:
     if type(value) is str:
         return value
-    check_text(what, value, LIMITS.note_chars)
+    check_text(what, value, most)
     return text(value)
 
 
@@ -146,10 +160,13 @@ def time_us_of(at: datetime) -> int:
     return (at - EPOCH) // timedelta(microseconds=1)
 
 
-def duration_us(what: str, seconds: float) -> int:
-    """Convert a positive number of seconds to microseconds, or raise InvalidRequest."""
+def duration_us(what: str, given: float | timedelta) -> int:
+    """Convert a positive duration to microseconds, or raise InvalidRequest."""
+    seconds = seconds_of(given)
     if type(seconds) is bool or not isinstance(seconds, (int, float)) or not 0 < seconds < 1e12:
-        raise InvalidRequest(f"{what} must be a positive number of seconds, not {seconds!r:.60}.")
+        raise InvalidRequest(
+            f"{what} must be a positive number of seconds or timedelta, not {given!r:.60}."
+        )
     return max(1, round(seconds * SECOND))
 
 

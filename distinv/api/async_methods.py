@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
 )
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Literal, Unpack
+from uuid import UUID
 
 from distinv.api import calls, holding, paging, query_builders
 from distinv.api.backend import Backend
@@ -113,14 +114,34 @@ class AsyncMethods:
             self._backend, calls.delete_item(sku, if_version=if_version, **options), timeout
         )
 
-    async def set_thresholds(
-        self, sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+    async def set_reorder_point(
+        self, sku: str, reorder_point: int | None, **options: Unpack[CommandOptions]
     ) -> Receipt:
         """Set or remove the reorder point of an item.
 
         An item is low on stock when at most `reorder_point` units are available across all sellable
         locations. `list_low_stock` lists such items, and `watch` reports each transition once, as
         `low_stock`, `out_of_stock` or `back_in_stock`.
+
+        Args:
+            sku: SKU of the item.
+            reorder_point: The reorder point, or None to remove it.
+            **options: See `CommandOptions`.
+
+        Raises:
+            UnknownItem: The item does not exist.
+        """
+        timeout = options.pop("timeout", None)
+        return await calls.send(
+            self._backend, calls.set_reorder_point(sku, reorder_point, **options), timeout
+        )
+
+    async def set_thresholds(
+        self, sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+    ) -> Receipt:
+        """Set or remove the reorder point of an item.
+
+        This is another name for `set_reorder_point`.
 
         Args:
             sku: SKU of the item.
@@ -179,7 +200,7 @@ class AsyncMethods:
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,
@@ -317,7 +338,7 @@ class AsyncMethods:
         self,
         reservation: int | Reservation,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         **options: Unpack[CommandOptions],
     ) -> Reservation:
         """Postpone the expiry of a held reservation.
@@ -647,7 +668,7 @@ class AsyncMethods:
 
     async def reverse(
         self,
-        seq: int,
+        seq: int | Receipt,
         lines: Lines | None = None,
         *,
         location: str | None = None,
@@ -665,7 +686,7 @@ class AsyncMethods:
         reversed in parts or with `location` or `restock`, and "correction" otherwise.
 
         Args:
-            seq: Seq of the command to reverse.
+            seq: The receipt or the seq of the command to reverse.
             lines: Positive quantities to reverse, or None for all that remain.
             location: Location that receives the goods of a sale, such as a quarantine. By default, they
                 return to the locations that they left.
@@ -1085,7 +1106,7 @@ class AsyncMethods:
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         after: Cursor | None = None,
@@ -1132,7 +1153,7 @@ class AsyncMethods:
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         newest_first: bool = False,
@@ -1205,7 +1226,7 @@ class AsyncMethods:
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
@@ -1242,7 +1263,7 @@ class AsyncMethods:
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         newest_first: bool = False,
         **options: Unpack[ReadOptions],
     ) -> AsyncIterator[Reservation]:
@@ -1461,7 +1482,7 @@ class AsyncMethods:
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Literal
+from uuid import UUID
 
 from distinv.api.backend import Backend
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
@@ -43,12 +44,12 @@ class AsyncMethods:
         discontinued: bool | None = None,
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Item: ...
     async def delete_item(
         self,
@@ -56,12 +57,25 @@ class AsyncMethods:
         *,
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> Receipt: ...
+    async def set_reorder_point(
+        self,
+        sku: str,
+        reorder_point: int | None,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def set_thresholds(
         self,
@@ -69,12 +83,12 @@ class AsyncMethods:
         *,
         reorder_point: int | None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def put_location(
         self,
@@ -82,42 +96,42 @@ class AsyncMethods:
         *,
         sellable: bool | None = IMPLICIT_TRUE,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Location: ...
     async def delete_location(
         self,
         name: str,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def reserve(
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
         commit: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def backorder(
         self,
@@ -126,12 +140,12 @@ class AsyncMethods:
         location: str = MAIN,
         at_most: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def amend(
         self,
@@ -141,37 +155,37 @@ class AsyncMethods:
         location: str | None = None,
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def extend(
         self,
         reservation: int | Reservation,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def commit(
         self,
         reservation: int | Reservation,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def release(
         self,
@@ -180,12 +194,12 @@ class AsyncMethods:
         *,
         if_held: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def fulfill(
         self,
@@ -193,12 +207,12 @@ class AsyncMethods:
         lines: Lines | None = None,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def receive(
         self,
@@ -206,12 +220,12 @@ class AsyncMethods:
         *,
         location: str = MAIN,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def ship(
         self,
@@ -222,12 +236,12 @@ class AsyncMethods:
         split: bool = True,
         keep: int = 0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def purchase(
         self,
@@ -238,12 +252,12 @@ class AsyncMethods:
         split: bool = True,
         keep: int = 0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def adjust(
         self,
@@ -252,12 +266,12 @@ class AsyncMethods:
         *,
         location: str = MAIN,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def set_on_hand(
         self,
@@ -269,12 +283,12 @@ class AsyncMethods:
         if_on_hand: int | None = None,
         force: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def transfer(
         self,
@@ -283,39 +297,39 @@ class AsyncMethods:
         destination: str,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def reverse(
         self,
-        seq: int,
+        seq: int | Receipt,
         lines: Lines | None = None,
         *,
         location: str | None = None,
         restock: bool = True,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def open_count(
         self,
         *,
         location: str = MAIN,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Count: ...
     async def record_count(
         self,
@@ -324,12 +338,12 @@ class AsyncMethods:
         *,
         add: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[CountLine, ...]: ...
     async def remove_from_count(
         self,
@@ -337,12 +351,12 @@ class AsyncMethods:
         skus: Sequence[str],
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def apply_count(
         self,
@@ -351,36 +365,36 @@ class AsyncMethods:
         on_shortage: Literal["reject", "release_held"] = "reject",
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def discard_count(
         self,
         count: int | Count,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def execute(
         self,
         ops: Iterable[Call[Any]],
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     async def level(
         self,
@@ -390,7 +404,7 @@ class AsyncMethods:
         at: int | datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Level: ...
     async def levels(
         self,
@@ -398,7 +412,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[Level, ...]: ...
     async def available(
         self,
@@ -409,7 +423,7 @@ class AsyncMethods:
         keep: int = 0,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> int: ...
     async def get_item(
         self,
@@ -417,7 +431,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Item: ...
     async def find_items(
         self,
@@ -425,7 +439,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> list[Item]: ...
     async def list_items(
         self,
@@ -435,7 +449,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Item]: ...
     def iter_items(
         self,
@@ -443,14 +457,14 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[Item]: ...
     async def list_locations(
         self,
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[Location, ...]: ...
     async def list_levels(
         self,
@@ -463,7 +477,7 @@ class AsyncMethods:
         at: int | datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Level]: ...
     def iter_levels(
         self,
@@ -474,14 +488,14 @@ class AsyncMethods:
         at: int | datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[Level]: ...
     async def ledger(
         self,
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         after: Cursor | None = None,
@@ -489,27 +503,27 @@ class AsyncMethods:
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[LedgerEntry]: ...
     def iter_ledger(
         self,
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[LedgerEntry]: ...
     async def digest(
         self,
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Digest: ...
     async def get_reservation(
         self,
@@ -517,31 +531,31 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     async def list_reservations(
         self,
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Reservation]: ...
     def iter_reservations(
         self,
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[Reservation]: ...
     async def get_count(
         self,
@@ -549,7 +563,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Count: ...
     async def list_counts(
         self,
@@ -558,14 +572,14 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Count]: ...
     def iter_counts(
         self,
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[Count]: ...
     async def list_uncounted(
         self,
@@ -576,7 +590,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Level]: ...
     def iter_uncounted(
         self,
@@ -585,7 +599,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[Level]: ...
     async def list_low_stock(
         self,
@@ -595,7 +609,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[LowStock]: ...
     def iter_low_stock(
         self,
@@ -603,7 +617,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[LowStock]: ...
     async def list_reorder_points(
         self,
@@ -613,7 +627,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[LowStock]: ...
     def iter_reorder_points(
         self,
@@ -621,7 +635,7 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AsyncIterator[LowStock]: ...
     async def get_reorder_point(
         self,
@@ -629,22 +643,22 @@ class AsyncMethods:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> int | None: ...
     def hold(
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AbstractAsyncContextManager[Reservation]: ...

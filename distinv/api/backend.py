@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from distinv.api.arguments import Timeout
 from distinv.api.calls import Call
 from distinv.api.paging import AsyncStream, Ends, QueryAfter, read_page
 from distinv.api.query_builders import PreparedQuery
@@ -40,11 +41,11 @@ class Backend(ABC):
     """Whether the inventory consists of partitions, each with its own history."""
 
     @abstractmethod
-    async def send(self, call: Call[T], timeout: float | None) -> T:
+    async def send(self, call: Call[T], timeout: Timeout) -> T:
         """Apply a command once, after all earlier ones. Return its result or raise its error."""
 
     @abstractmethod
-    async def begin(self, call: Call[Any], timeout: float | None) -> Any:
+    async def begin(self, call: Call[Any], timeout: Timeout) -> Any:
         """Send a command without waiting for its outcome, and return a handle for `end`."""
 
     @abstractmethod
@@ -52,7 +53,7 @@ class Backend(ABC):
         """Wait for a command started by `begin`. Return its result or raise its rejection."""
 
     @abstractmethod
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
+    async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         """Look up the outcome of a command. See `AsyncInventory.resolve`."""
 
     async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:

@@ -8,8 +8,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import (
     AbstractContextManager,
 )
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Literal, Unpack
+from uuid import UUID
 
 from distinv.api import calls, holding, paging, query_builders
 from distinv.api.backend import Backend
@@ -129,14 +130,36 @@ class BlockingInventory:
             )
         )
 
-    def set_thresholds(
-        self, sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+    def set_reorder_point(
+        self, sku: str, reorder_point: int | None, **options: Unpack[CommandOptions]
     ) -> Receipt:
         """Set or remove the reorder point of an item.
 
         An item is low on stock when at most `reorder_point` units are available across all sellable
         locations. `list_low_stock` lists such items, and `watch` reports each transition once, as
         `low_stock`, `out_of_stock` or `back_in_stock`.
+
+        Args:
+            sku: SKU of the item.
+            reorder_point: The reorder point, or None to remove it.
+            **options: See `CommandOptions`.
+
+        Raises:
+            UnknownItem: The item does not exist.
+        """
+        timeout = options.pop("timeout", None)
+        return run_now(
+            calls.send(
+                self._backend, calls.set_reorder_point(sku, reorder_point, **options), timeout
+            )
+        )
+
+    def set_thresholds(
+        self, sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+    ) -> Receipt:
+        """Set or remove the reorder point of an item.
+
+        This is another name for `set_reorder_point`.
 
         Args:
             sku: SKU of the item.
@@ -199,7 +222,7 @@ class BlockingInventory:
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,
@@ -345,7 +368,7 @@ class BlockingInventory:
         self,
         reservation: int | Reservation,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         **options: Unpack[CommandOptions],
     ) -> Reservation:
         """Postpone the expiry of a held reservation.
@@ -689,7 +712,7 @@ class BlockingInventory:
 
     def reverse(
         self,
-        seq: int,
+        seq: int | Receipt,
         lines: Lines | None = None,
         *,
         location: str | None = None,
@@ -707,7 +730,7 @@ class BlockingInventory:
         reversed in parts or with `location` or `restock`, and "correction" otherwise.
 
         Args:
-            seq: Seq of the command to reverse.
+            seq: The receipt or the seq of the command to reverse.
             lines: Positive quantities to reverse, or None for all that remain.
             location: Location that receives the goods of a sale, such as a quarantine. By default, they
                 return to the locations that they left.
@@ -1141,7 +1164,7 @@ class BlockingInventory:
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         after: Cursor | None = None,
@@ -1190,7 +1213,7 @@ class BlockingInventory:
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         newest_first: bool = False,
@@ -1265,7 +1288,7 @@ class BlockingInventory:
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
@@ -1304,7 +1327,7 @@ class BlockingInventory:
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         newest_first: bool = False,
         **options: Unpack[ReadOptions],
     ) -> Iterator[Reservation]:
@@ -1539,7 +1562,9 @@ class BlockingInventory:
         """
         return run_now(self._backend.query_fully(query_builders.get_reorder_point(sku, **options)))
 
-    def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | RejectionError | None:
+    def resolve(
+        self, key: str | UUID, *, timeout: float | timedelta | None = None
+    ) -> Receipt | RejectionError | None:
         """Look up the outcome of a command, typically after `OutcomeUnknown`.
 
         If another client sent the command and it is still undecided, `resolve` closes that client's
@@ -1602,7 +1627,7 @@ class BlockingInventory:
         *,
         kind: Literal["items", "receive", "adjust", "set", "orders", "count"],
         format: Literal["csv", "json", "jsonl", "xlsx"] | None = None,
-        import_id: str | None = None,
+        import_id: str | UUID | None = None,
         on_error: Literal["stop", "skip"] = "stop",
         dry_run: bool = False,
         progress: Callable[[int, int], object] | None = None,
@@ -1706,7 +1731,7 @@ class BlockingInventory:
             )
         )
 
-    def undo_import(self, import_id: str, *, dry_run: bool = False) -> UndoReport:
+    def undo_import(self, import_id: str | UUID, *, dry_run: bool = False) -> UndoReport:
         """Take back as much of an import as possible, and report the rest.
 
         Each level is adjusted by the opposite of the change that the import made, so later sales
@@ -1780,7 +1805,7 @@ class BlockingInventory:
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Literal
+from uuid import UUID
 
 from distinv.api.backend import Backend
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
@@ -53,12 +54,12 @@ class BlockingInventory:
         discontinued: bool | None = None,
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Item: ...
     def delete_item(
         self,
@@ -66,12 +67,25 @@ class BlockingInventory:
         *,
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> Receipt: ...
+    def set_reorder_point(
+        self,
+        sku: str,
+        reorder_point: int | None,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def set_thresholds(
         self,
@@ -79,12 +93,12 @@ class BlockingInventory:
         *,
         reorder_point: int | None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def put_location(
         self,
@@ -92,42 +106,42 @@ class BlockingInventory:
         *,
         sellable: bool | None = IMPLICIT_TRUE,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Location: ...
     def delete_location(
         self,
         name: str,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def reserve(
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
         commit: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def backorder(
         self,
@@ -136,12 +150,12 @@ class BlockingInventory:
         location: str = MAIN,
         at_most: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def amend(
         self,
@@ -151,37 +165,37 @@ class BlockingInventory:
         location: str | None = None,
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def extend(
         self,
         reservation: int | Reservation,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def commit(
         self,
         reservation: int | Reservation,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def release(
         self,
@@ -190,12 +204,12 @@ class BlockingInventory:
         *,
         if_held: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def fulfill(
         self,
@@ -203,12 +217,12 @@ class BlockingInventory:
         lines: Lines | None = None,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def receive(
         self,
@@ -216,12 +230,12 @@ class BlockingInventory:
         *,
         location: str = MAIN,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def ship(
         self,
@@ -232,12 +246,12 @@ class BlockingInventory:
         split: bool = True,
         keep: int = 0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def purchase(
         self,
@@ -248,12 +262,12 @@ class BlockingInventory:
         split: bool = True,
         keep: int = 0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def adjust(
         self,
@@ -262,12 +276,12 @@ class BlockingInventory:
         *,
         location: str = MAIN,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def set_on_hand(
         self,
@@ -279,12 +293,12 @@ class BlockingInventory:
         if_on_hand: int | None = None,
         force: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def transfer(
         self,
@@ -293,39 +307,39 @@ class BlockingInventory:
         destination: str,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def reverse(
         self,
-        seq: int,
+        seq: int | Receipt,
         lines: Lines | None = None,
         *,
         location: str | None = None,
         restock: bool = True,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def open_count(
         self,
         *,
         location: str = MAIN,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Count: ...
     def record_count(
         self,
@@ -334,12 +348,12 @@ class BlockingInventory:
         *,
         add: bool = False,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[CountLine, ...]: ...
     def remove_from_count(
         self,
@@ -347,12 +361,12 @@ class BlockingInventory:
         skus: Sequence[str],
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def apply_count(
         self,
@@ -361,36 +375,36 @@ class BlockingInventory:
         on_shortage: Literal["reject", "release_held"] = "reject",
         if_version: int | None = None,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def discard_count(
         self,
         count: int | Count,
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def execute(
         self,
         ops: Iterable[Call[Any]],
         *,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Receipt: ...
     def level(
         self,
@@ -400,7 +414,7 @@ class BlockingInventory:
         at: int | datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Level: ...
     def levels(
         self,
@@ -408,7 +422,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[Level, ...]: ...
     def available(
         self,
@@ -419,7 +433,7 @@ class BlockingInventory:
         keep: int = 0,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> int: ...
     def get_item(
         self,
@@ -427,7 +441,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Item: ...
     def find_items(
         self,
@@ -435,7 +449,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> list[Item]: ...
     def list_items(
         self,
@@ -445,7 +459,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Item]: ...
     def iter_items(
         self,
@@ -453,14 +467,14 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[Item]: ...
     def list_locations(
         self,
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[Location, ...]: ...
     def list_levels(
         self,
@@ -473,7 +487,7 @@ class BlockingInventory:
         at: int | datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Level]: ...
     def iter_levels(
         self,
@@ -484,14 +498,14 @@ class BlockingInventory:
         at: int | datetime | None = None,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[Level]: ...
     def ledger(
         self,
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         after: Cursor | None = None,
@@ -499,27 +513,27 @@ class BlockingInventory:
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[LedgerEntry]: ...
     def iter_ledger(
         self,
         *,
         sku: str | None = None,
         location: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[LedgerEntry]: ...
     def digest(
         self,
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Digest: ...
     def get_reservation(
         self,
@@ -527,31 +541,31 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Reservation: ...
     def list_reservations(
         self,
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Reservation]: ...
     def iter_reservations(
         self,
         state: ReservationState | None = None,
         *,
         sku: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         newest_first: bool = False,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[Reservation]: ...
     def get_count(
         self,
@@ -559,7 +573,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Count: ...
     def list_counts(
         self,
@@ -568,14 +582,14 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Count]: ...
     def iter_counts(
         self,
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[Count]: ...
     def list_uncounted(
         self,
@@ -586,7 +600,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[Level]: ...
     def iter_uncounted(
         self,
@@ -595,7 +609,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[Level]: ...
     def list_low_stock(
         self,
@@ -605,7 +619,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[LowStock]: ...
     def iter_low_stock(
         self,
@@ -613,7 +627,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[LowStock]: ...
     def list_reorder_points(
         self,
@@ -623,7 +637,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Page[LowStock]: ...
     def iter_reorder_points(
         self,
@@ -631,7 +645,7 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> Iterator[LowStock]: ...
     def get_reorder_point(
         self,
@@ -639,10 +653,10 @@ class BlockingInventory:
         *,
         read: Read = "linearizable",
         min_seq: int | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> int | None: ...
     def resolve(
-        self, key: str, *, timeout: float | None = None
+        self, key: str | UUID, *, timeout: float | timedelta | None = None
     ) -> Receipt | RejectionError | None: ...
     def watch(
         self,
@@ -658,7 +672,7 @@ class BlockingInventory:
         *,
         kind: Literal["items", "receive", "adjust", "set", "orders", "count"],
         format: Literal["csv", "json", "jsonl", "xlsx"] | None = None,
-        import_id: str | None = None,
+        import_id: str | UUID | None = None,
         on_error: Literal["stop", "skip"] = "stop",
         dry_run: bool = False,
         progress: Callable[[int, int], object] | None = None,
@@ -679,7 +693,7 @@ class BlockingInventory:
         reference_prefix: str | None = None,
         after_undo: Literal["rest", "all"] | None = None,
     ) -> ImportReport: ...
-    def undo_import(self, import_id: str, *, dry_run: bool = False) -> UndoReport: ...
+    def undo_import(self, import_id: str | UUID, *, dry_run: bool = False) -> UndoReport: ...
     def export(
         self,
         path: str | os.PathLike[str],
@@ -694,16 +708,16 @@ class BlockingInventory:
         self,
         lines: Lines,
         *,
-        ttl: float = 900.0,
+        ttl: float | timedelta = 900.0,
         location: str = MAIN,
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
         reason: str | None = None,
-        reference: str | None = None,
+        reference: str | UUID | None = None,
         note: str | None = None,
         occurred_at: datetime | None = None,
         late: Literal["auto", "apply"] | None = None,
-        idempotency_key: str | None = None,
-        timeout: float | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
     ) -> AbstractContextManager[Reservation]: ...

@@ -18,18 +18,20 @@ from attrs import evolve
 
 from distinv.api import query_builders
 from distinv.api.arguments import (
+    Timeout,
     metadata_of,
     with_defaults,
 )
 from distinv.api.builders.base import IMPLICIT_TRUE as IMPLICIT_TRUE
 from distinv.api.builders.base import Call as Call
 from distinv.api.builders.base import CommandOptions as CommandOptions
-from distinv.api.builders.base import check_key
+from distinv.api.builders.base import checked_key
 from distinv.api.builders.catalog import (
     delete_item,
     delete_location,
     put_item,
     put_location,
+    set_reorder_point,
     set_thresholds,
 )
 from distinv.api.builders.reservations import (
@@ -100,6 +102,7 @@ __all__ = [
     "reserve",
     "reverse",
     "set_on_hand",
+    "set_reorder_point",
     "set_thresholds",
     "ship",
     "transfer",
@@ -129,6 +132,7 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
     commands.check_metadata(common)
     operations: list[Operation] = []
     by_default: list[str] = []
+    skus: list[tuple[int, str]] = []
     for call in ops:
         if not isinstance(call, Call):
             raise InvalidRequest(f"execute takes calls such as receive(...), not {call!r:.60}.")
@@ -136,6 +140,7 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
             raise InvalidRequest(
                 "Pass the idempotency key to execute, not to one of its operations."
             )
+        skus += [(len(operations) + index, sku) for index, sku in call.receipt_skus]
         operations.extend(
             msgspec.structs.replace(operation, about=with_defaults(operation.about, common))
             for operation in call.operations
@@ -143,9 +148,9 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
         by_default += call.sellable_by_default
     key, command = options.get("idempotency_key"), Command(tuple(operations))
     if key is not None:
-        check_key(key)
+        key = checked_key(key)
     commands.check_command(command)
-    return Call(command.operations, key, receipt_of, tuple(by_default))
+    return Call(command.operations, key, receipt_of, tuple(by_default), tuple(skus))
 
 
 def together(operations: Sequence[Operation], idempotency_key: str | None) -> Call[Accepted]:
@@ -164,7 +169,7 @@ BUILDERS: dict[str, Callable[..., Call[Any]]] = {
 }
 
 
-async def send(backend: Backend, call: Call[Any], timeout: float | None) -> Any:
+async def send(backend: Backend, call: Call[Any], timeout: Timeout) -> Any:
     """Send the command of a method, and return the method's result."""
     if call.sellable_by_default:
         value, accepted = await send_observed(backend, with_outcome(call), timeout)

@@ -8,6 +8,7 @@ from contextlib import (
     contextmanager,
     suppress,
 )
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
 
@@ -32,7 +33,7 @@ async def hold(
     inventory: AsyncMethods,
     lines: Lines,
     *,
-    ttl: float = 900.0,
+    ttl: float | timedelta = 900.0,
     location: str = MAIN,
     locations: Sequence[str] | None = None,
     split: bool = True,

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Literal
+from uuid import UUID
 
+from distinv.api.arguments import text_id
 from distinv.api.async_methods import AsyncMethods
 from distinv.api.values import RejectionError
 from distinv.model import (
@@ -29,7 +31,7 @@ class AsyncInventory(AsyncMethods):
     """Methods shared by the asynchronous clients."""
 
     async def resolve(
-        self, key: str, *, timeout: float | None = None
+        self, key: str | UUID, *, timeout: float | timedelta | None = None
     ) -> Receipt | RejectionError | None:
         """Look up the outcome of a command, typically after `OutcomeUnknown`.
 
@@ -51,7 +53,7 @@ class AsyncInventory(AsyncMethods):
             OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
                 the key in flight.
         """
-        return await self._backend.resolve(key, timeout)
+        return await self._backend.resolve(text_id(key), timeout)
 
     def watch(
         self,
@@ -91,7 +93,7 @@ class AsyncInventory(AsyncMethods):
         *,
         kind: Literal["items", "receive", "adjust", "set", "orders", "count"],
         format: Literal["csv", "json", "jsonl", "xlsx"] | None = None,
-        import_id: str | None = None,
+        import_id: str | UUID | None = None,
         on_error: Literal["stop", "skip"] = "stop",
         dry_run: bool = False,
         progress: Callable[[int, int], object] | None = None,
@@ -188,7 +190,7 @@ class AsyncInventory(AsyncMethods):
                 reference_prefix=reference_prefix,
                 after_undo=after_undo,
             ),
-            import_id=import_id,
+            import_id=text_id(import_id),
             on_error=on_error,
             dry_run=dry_run,
             progress=progress,
@@ -197,7 +199,7 @@ class AsyncInventory(AsyncMethods):
             refused_to=refused_to,
         )
 
-    async def undo_import(self, import_id: str, *, dry_run: bool = False) -> UndoReport:
+    async def undo_import(self, import_id: str | UUID, *, dry_run: bool = False) -> UndoReport:
         """Take back as much of an import as possible, and report the rest.
 
         Each level is adjusted by the opposite of the change that the import made, so later sales
@@ -218,7 +220,7 @@ class AsyncInventory(AsyncMethods):
         """
         from distinv.files import undo  # `files` is loaded on first use.
 
-        return await undo.undo_import(self._backend, import_id, dry_run=dry_run)
+        return await undo.undo_import(self._backend, text_id(import_id), dry_run=dry_run)
 
     async def export(
         self,

@@ -8,9 +8,10 @@ tools/generate_methods.py writes a method for each builder that takes `**options
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from inspect import isfunction
 from typing import Any, Generic, TypedDict, TypeVar, Unpack
+from uuid import UUID
 
 import msgspec
 
@@ -22,6 +23,7 @@ from distinv.api.arguments import (
     level_cursor,
     pair_of,
     text,
+    text_id,
     time_us_of,
 )
 from distinv.api.past_arguments import moment_of, pinning_cursor, split_cursor
@@ -81,7 +83,7 @@ class ReadOptions(TypedDict, total=False):
 
     read: Read
     min_seq: int | None
-    timeout: float | None
+    timeout: float | timedelta | None
 
 
 def checked(options: ReadOptions) -> ReadOptions:
@@ -361,7 +363,7 @@ def ledger(
     *,
     sku: str | None = None,
     location: str | None = None,
-    reference: str | None = None,
+    reference: str | UUID | None = None,
     since: int | datetime | None = None,
     until: int | datetime | None = None,
     after: Cursor | None = None,
@@ -390,7 +392,7 @@ def ledger(
     query = queries.LedgerQuery(
         text(sku),
         text(location),
-        text(reference),
+        text_id(reference),
         None if at else exact_int(since),
         time_us_of(since) if isinstance(since, datetime) else None,
         None if after is None else ledger_cursor(after, newest_first),
@@ -454,7 +456,7 @@ def list_reservations(
     state: ReservationState | None = None,
     *,
     sku: str | None = None,
-    reference: str | None = None,
+    reference: str | UUID | None = None,
     after: Cursor | None = None,
     limit: int = 100,
     newest_first: bool = False,
@@ -475,7 +477,7 @@ def list_reservations(
         None,
         None if state is None else state_number(state),
         text(sku),
-        text(reference),
+        text_id(reference),
         None if after is None else id_of(after),
         exact_int(limit),
         bool(newest_first),

@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from distinv.api import query_builders
+from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
 from distinv.api.blocking_methods import BlockingInventory
 from distinv.api.calls import Call
@@ -154,10 +155,10 @@ class StoreBackend(Backend):
     def _is_forked_child(self) -> bool:
         return os.getpid() != self._process and self.machine.path != MEMORY
 
-    async def send(self, call: Call[T], timeout: float | None) -> T:
+    async def send(self, call: Call[T], timeout: Timeout) -> T:
         return call.value(*self._commit(call))
 
-    async def begin(self, call: Call[T], timeout: float | None) -> Callable[[], T]:
+    async def begin(self, call: Call[T], timeout: Timeout) -> Callable[[], T]:
         return partial(call.value, *self._commit(call))
 
     async def end(self, begun: Callable[[], T]) -> T:
@@ -195,7 +196,7 @@ class StoreBackend(Backend):
         with self._checked_lock():
             return self.machine.state_digest()
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
+    async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         prepared = query_builders.resolve(key)
         with self._checked_lock():
             found = prepared.value(self.machine.query(prepared.encode()))

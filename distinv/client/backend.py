@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
+from datetime import timedelta
 from functools import partial
 from typing import Protocol, TypeAlias, TypeVar
 
@@ -16,6 +17,7 @@ import anyio.to_thread
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Future
 from distinv.api import query_builders
+from distinv.api.arguments import Timeout, seconds_of
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
 from distinv.api.locations import needs_fallback, without_ensure
@@ -69,7 +71,7 @@ class Tracer(Protocol):
 class Route(Protocol):
     """The steps of a command that wait. A blocking client has its own way to wait."""
 
-    async def exchange(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> T: ...
+    async def exchange(self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> T: ...
     async def query(self, prepared: PreparedQuery[T]) -> T: ...
     async def confirm(self, rejection: RejectionError, attempt: Attempt, deadline: int) -> None: ...
 
@@ -82,7 +84,7 @@ class ClientBackend(Backend):
         cluster_name: str,
         claims: Claims | None,
         timing: Timing,
-        timeout: float | None,
+        timeout: Timeout,
         tracer: Tracer | None,
     ) -> None:
         self.cluster_name = cluster_name
@@ -97,7 +99,7 @@ class ClientBackend(Backend):
         self._timing = timing
         self._tracer = tracer
 
-    async def send(self, call: Call[T], timeout: float | None, route: Route | None = None) -> T:
+    async def send(self, call: Call[T], timeout: Timeout, route: Route | None = None) -> T:
         """Send a command, with a fallback for servers too old for `put_location(sellable=None)`.
 
         The fallback reads the locations first, so it is not atomic.
@@ -116,11 +118,11 @@ class ClientBackend(Backend):
         existing = await route.query(query_builders.list_locations(timeout=timeout))
         return await self.send(without_ensure(call, existing), timeout, route)
 
-    async def exchange(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> T:
+    async def exchange(self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> T:
         """Send a command as it is, and return its result."""
         return await self.end(await self.begin(call, timeout, trace))
 
-    async def begin(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> _Begun[T]:
+    async def begin(self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> _Begun[T]:
         key, attempts = call.idempotency_key, self.attempts
         try:
             driver = self.require_driver()
@@ -207,7 +209,7 @@ class ClientBackend(Backend):
                 idempotency_key=key,
             )
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
+    async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         deadline = self.deadline(timeout)
         self.require_driver()
         query_builders.resolve(key)  # Validates the key.
@@ -322,7 +324,7 @@ class ClientBackend(Backend):
         assert completion.value is not None
         return prepared.value(completion.value)
 
-    def deadline(self, timeout: float | None) -> int:
+    def deadline(self, timeout: Timeout) -> int:
         """Convert a timeout to a deadline on the monotonic clock. Raises InvalidRequest."""
         return monotonic_us() + (self.timeout_us if timeout is None else span_us(timeout))
 
@@ -346,8 +348,9 @@ class ClientBackend(Backend):
         return driver
 
 
-def span_us(timeout: float) -> int:
-    """Convert a timeout in seconds to microseconds, capped at ten years. Raises InvalidRequest."""
+def span_us(timeout: float | timedelta) -> int:
+    """Convert a timeout to microseconds, capped at ten years. Raises InvalidRequest."""
+    timeout = seconds_of(timeout)
     if isinstance(timeout, bool) or not isinstance(timeout, int | float) or not timeout > 0:
         raise InvalidRequest(f"timeout must be a positive number of seconds, not {timeout!r}.")
     return int(min(timeout * SECOND, _TIMEOUT_US_MAX))

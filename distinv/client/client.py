@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Iterable
 from contextlib import AsyncExitStack
+from datetime import timedelta
 from functools import partial
 from types import TracebackType
 from typing import Any, Self
@@ -20,6 +21,7 @@ from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import random_id, randomness
 from distinv._util.eventloop import Detached, close_stack, task_check
 from distinv._util.field_types import NUMBER_MAX
+from distinv.api.arguments import Timeout
 from distinv.api.methods import AsyncInventory
 from distinv.client.backend import ClientBackend, wrong_event_loop
 from distinv.client.backend import Tracer as Tracer
@@ -128,7 +130,7 @@ class InventoryClient(AsyncInventory):
         servers: Iterable[str | Address] | None = None,
         plugins: Iterable[object] = (),
         name: str | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         discovery: str | DiscoveryFactory | None = None,
         transport: str | TransportFactory | None = None,
         config: Config | None = None,
@@ -298,7 +300,9 @@ class InventoryClient(AsyncInventory):
 
     # --- Cluster administration ---------------------------------------------------------------
 
-    async def cluster(self, *, digest: bool = False, timeout: float | None = None) -> ClusterStatus:
+    async def cluster(
+        self, *, digest: bool = False, timeout: float | timedelta | None = None
+    ) -> ClusterStatus:
         """Query all servers, and return a summary of their roles and progress.
 
         Args:
@@ -336,7 +340,7 @@ class InventoryClient(AsyncInventory):
         return (self._backend.driver or self._backend.opened()).session.counters()
 
     async def status(
-        self, *, digest: bool = True, timeout: float | None = None
+        self, *, digest: bool = True, timeout: float | timedelta | None = None
     ) -> tuple[StatusReply, ...]:
         """Return the raw status reply of each reachable server. `cluster` returns a summary.
 
@@ -354,7 +358,7 @@ class InventoryClient(AsyncInventory):
         )
         return completion.replies
 
-    async def check_commits(self, *, timeout: float | None = None) -> bool:
+    async def check_commits(self, *, timeout: float | timedelta | None = None) -> bool:
         """Check the cluster's health by waiting until it commits a log entry.
 
         The leader appends an empty entry if necessary. The check changes no stock, uses no seq and
@@ -389,7 +393,9 @@ class InventoryClient(AsyncInventory):
             replies = await self.status(digest=False, timeout=timeout)
         return False
 
-    async def promote_server(self, server: str | int, *, timeout: float | None = None) -> None:
+    async def promote_server(
+        self, server: str | int, *, timeout: float | timedelta | None = None
+    ) -> None:
         """Make a server a voter, and wait until a majority of the voters has the change.
 
         A second server is promoted too if that keeps the number of voters odd.
@@ -406,7 +412,11 @@ class InventoryClient(AsyncInventory):
         await self._admin_request("promote", server, timeout)
 
     async def remove_server(
-        self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
+        self,
+        server: str | int,
+        *,
+        confirmed: bool = False,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Remove a server from the voters, so that it can be shut down permanently.
 
@@ -427,7 +437,11 @@ class InventoryClient(AsyncInventory):
         await self._admin_request("remove", server, timeout, confirmed=confirmed)
 
     async def decommission_server(
-        self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
+        self,
+        server: str | int,
+        *,
+        confirmed: bool = False,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Remove a server from the voters, and tell it to stop.
 
@@ -437,7 +451,7 @@ class InventoryClient(AsyncInventory):
         await self._admin_request("leave", server, timeout, confirmed=confirmed)
 
     async def transfer_leadership(
-        self, server: str | int | None = None, *, timeout: float | None = None
+        self, server: str | int | None = None, *, timeout: float | timedelta | None = None
     ) -> None:
         """Transfer leadership to another voter, and wait until it leads.
 
@@ -457,7 +471,7 @@ class InventoryClient(AsyncInventory):
         *,
         election: str | None = None,
         multicast: str | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Change the election, the multicast or both on every server, while the cluster runs.
 
@@ -488,7 +502,12 @@ class InventoryClient(AsyncInventory):
         await self._admin_request("switch", None, timeout, name=both)
 
     async def limits(
-        self, /, *, confirmed: bool = False, timeout: float | None = None, **changes: float
+        self,
+        /,
+        *,
+        confirmed: bool = False,
+        timeout: float | timedelta | None = None,
+        **changes: float,
     ) -> dict[str, int]:
         """Change the named shared limits on every server, and return all shared limits.
 
@@ -512,7 +531,7 @@ class InventoryClient(AsyncInventory):
         answer = await self._admin_request("limits", None, timeout, confirmed=confirmed, name=text)
         return dict(json.loads(answer))
 
-    async def whoami(self, *, timeout: float | None = None) -> Claims | None:
+    async def whoami(self, *, timeout: float | timedelta | None = None) -> Claims | None:
         """Ask the cluster how it has authenticated this client.
 
         Returns:
@@ -521,7 +540,9 @@ class InventoryClient(AsyncInventory):
         """
         return decode_claims(await self._admin_request("whoami", None, timeout))
 
-    async def revoke_credentials(self, name: str, *, timeout: float | None = None) -> bool:
+    async def revoke_credentials(
+        self, name: str, *, timeout: float | timedelta | None = None
+    ) -> bool:
         """Revoke all credentials issued to a name, on every server.
 
         Commands that are already in flight may still be applied, but none after this method
@@ -540,7 +561,9 @@ class InventoryClient(AsyncInventory):
         """
         return await self._admin_request("revoke", None, timeout, name=name) == SEEN
 
-    async def allow_credentials(self, name: str, *, timeout: float | None = None) -> None:
+    async def allow_credentials(
+        self, name: str, *, timeout: float | timedelta | None = None
+    ) -> None:
         """Undo a revocation, so that credentials issued to `name` are accepted again.
 
         Raises:
@@ -548,7 +571,7 @@ class InventoryClient(AsyncInventory):
         """
         await self._admin_request("allow", None, timeout, name=name)
 
-    async def revoked(self, *, timeout: float | None = None) -> tuple[RevokedName, ...]:
+    async def revoked(self, *, timeout: float | timedelta | None = None) -> tuple[RevokedName, ...]:
         """Return the revoked names, most recent first."""
         return revoked_names(await self._admin_request("revoked", None, timeout))
 
@@ -557,7 +580,7 @@ class InventoryClient(AsyncInventory):
         key: bytes | str | os.PathLike[str],
         *,
         confirmed: bool = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[str, ...]:
         """Make every server accept an additional cluster key.
 
@@ -583,7 +606,7 @@ class InventoryClient(AsyncInventory):
         return await self._key_change(timeout).add(new, confirmed=confirmed)
 
     async def use_key(
-        self, key: bytes | str | os.PathLike[str], *, timeout: float | None = None
+        self, key: bytes | str | os.PathLike[str], *, timeout: float | timedelta | None = None
     ) -> None:
         """Make every server encrypt with a key that was added by `add_key`.
 
@@ -605,7 +628,7 @@ class InventoryClient(AsyncInventory):
         key: bytes | str | os.PathLike[str],
         *,
         confirmed: bool = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Remove a key from every server, which also invalidates the credentials made with it.
 
@@ -626,7 +649,7 @@ class InventoryClient(AsyncInventory):
         record = partial(self._admin_request, "drop_key", None, timeout, name=fingerprint)
         await self._key_change(timeout).drop(fingerprint, own, record, confirmed=confirmed)
 
-    def _key_change(self, timeout: float | None) -> KeyChange:
+    def _key_change(self, timeout: Timeout) -> KeyChange:
         if isinstance(self._key, Credential):
             raise PermissionDenied(
                 "Changing the cluster key requires the cluster key, not a credential."
@@ -644,7 +667,7 @@ class InventoryClient(AsyncInventory):
         self,
         what: str,
         server: str | int | None,
-        timeout: float | None,
+        timeout: Timeout,
         *,
         confirmed: bool = False,
         name: str = "",
@@ -659,7 +682,7 @@ class InventoryClient(AsyncInventory):
         )
         return ended.value or b""
 
-    async def _node_of(self, server: str | int, timeout: float | None) -> int:
+    async def _node_of(self, server: str | int, timeout: Timeout) -> int:
         status = await self.cluster(timeout=timeout)
         named = [each.node for each in status.servers if server in (each.name, each.node)]
         if len(named) == 1:

@@ -11,13 +11,14 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
 import anyio
 from attrs import evolve
 
 from distinv._util.eventloop import close_stack
+from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of
 from distinv.api.paging import PAGE_ROWS
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
@@ -205,7 +206,7 @@ class LiveStock(LiveReads):
             ]
         )
 
-    async def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:
+    async def wait(self, seq: int = 0, *, timeout: float | timedelta = 10.0) -> None:
         """Wait until the copy is loaded and reflects a given command.
 
         Args:
@@ -216,7 +217,7 @@ class LiveStock(LiveReads):
             Unavailable: The copy did not reach `seq` in time.
             ConfigError: The client is closed or has failed.
         """
-        with anyio.move_on_after(timeout):
+        with anyio.move_on_after(seconds_of(timeout)):
             while self._error is None and (self._copy is None or self._copy.seq < seq):
                 if self._ended:
                     raise ConfigError("the client of this LiveStock is closed or has failed")

@@ -18,6 +18,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import AsyncExitStack, asynccontextmanager, closing
+from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
@@ -27,7 +28,7 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from distinv._util.eventloop import Detached, close_stack
-from distinv.api.arguments import rows_of, text
+from distinv.api.arguments import Timeout, rows_of, text
 from distinv.api.backend import Backend, backend_of
 from distinv.api.calls import Call
 from distinv.api.methods import AsyncInventory
@@ -175,7 +176,7 @@ class PartitionedClient(AsyncInventory):
             groups.setdefault(self._number_of(row.sku), []).append(line)
         return list(groups.values())
 
-    async def finish_orders(self, *, timeout: float | None = None) -> FinishReport:
+    async def finish_orders(self, *, timeout: float | timedelta | None = None) -> FinishReport:
         """Finish all orders that a crash or an outage interrupted, including other clients' orders.
 
         An order that was already decided is completed. Any other order is aborted, which makes its
@@ -231,7 +232,7 @@ class PartitionedBackend(Backend):
         that the command uses.
         """
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
+    async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         requests, key = self.requests(timeout), text(key)
         check_text("A key", key, LIMITS.key_chars)
 
@@ -272,14 +273,14 @@ class PartitionedBackend(Backend):
 
     # --- commands -----------------------------------------------------------------------------
 
-    async def send(self, call: Call[T], timeout: float | None) -> T:
+    async def send(self, call: Call[T], timeout: Timeout) -> T:
         return await self.attempts.run(call.idempotency_key, lambda: self._send(call, timeout))
 
-    async def _send(self, call: Call[T], timeout: float | None) -> T:
+    async def _send(self, call: Call[T], timeout: Timeout) -> T:
         operations, key = call.operations, call.idempotency_key
         if key is not None and key.startswith(routing.RESERVED):
             raise InvalidRequest(f"an idempotency key must not begin with {routing.RESERVED!r}")
-        parts = routing.split(operations, len(self._clients))
+        parts = routing.split(operations, len(self._clients), call.receipt_skus)
         if self._waiting or self.layout.unchecked(parts):
             timeout = await self._check_before(operations, parts, timeout)
         if len(parts) == 1:
@@ -301,7 +302,7 @@ class PartitionedBackend(Backend):
         return call.read(in_line_order(accepted, operations), key)
 
     async def _check_before(
-        self, operations: Sequence[Operation], parts: routing.Parts, timeout: float | None
+        self, operations: Sequence[Operation], parts: routing.Parts, timeout: Timeout
     ) -> float:
         """Check the partition layout before a command is sent. Return the remaining timeout in
         seconds.
@@ -329,7 +330,7 @@ class PartitionedBackend(Backend):
         return requests.time_left_s()
 
     async def _send_to_one(
-        self, number: int, share: tuple[Operation, ...], call: Call[T], timeout: float | None
+        self, number: int, share: tuple[Operation, ...], call: Call[T], timeout: Timeout
     ) -> T:
         key = call.idempotency_key
 
@@ -354,7 +355,7 @@ class PartitionedBackend(Backend):
             self._abandoned = AbandonedOrders(lambda: self.requests(None), self.layout)
             self.group.start_soon(self._abandoned.run)
 
-    async def begin(self, call: Call[T], timeout: float | None) -> T | DistinvError:
+    async def begin(self, call: Call[T], timeout: Timeout) -> T | DistinvError:
         """Run all steps of the command before returning, so that the next command cannot overtake
         it.
         """
@@ -435,7 +436,7 @@ class PartitionedBackend(Backend):
         await self.layout.check(requests, requests.numbers)
         return self.group
 
-    def requests(self, timeout: float | None) -> Requests:
+    def requests(self, timeout: Timeout) -> Requests:
         left_us = self._clients[0].timeout_us if timeout is None else span_us(timeout)
         return Requests(self._clients, anyio.current_time() + left_us / SECOND)
 

@@ -76,11 +76,16 @@ def local_id(reservation: int, count: int) -> tuple[int, int]:
     return number, local
 
 
-def split(operations: Sequence[c.Operation], count: int) -> Parts:
+def split(
+    operations: Sequence[c.Operation], count: int, receipt_skus: Sequence[tuple[int, str]] = ()
+) -> Parts:
     """Split operations by partition. Raises InvalidRequest if an operation cannot be routed."""
     parts: Parts = {}
+    known = {
+        index: {partition_number(sku, count): operations[index]} for index, sku in receipt_skus
+    }
     for index, operation in enumerate(operations):
-        for number, share in _split_operation(operation, count).items():
+        for number, share in (known.get(index) or _split_operation(operation, count)).items():
             parts.setdefault(number, {})[index] = share
     return parts
 
@@ -101,8 +106,9 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
             raise InvalidRequest(NO_STOCKTAKES)
         case d.OfCommand():
             raise InvalidRequest(
-                "each partition has its own seq; look up the seq in the SKU's ledger, then call "
-                ".partition(sku).reverse(seq), or pass --cluster NAME-1 on the command line"
+                "each partition has its own seq; pass the receipt of a stock movement, or look up "
+                "the seq in the SKU's ledger, then call .partition(sku).reverse(seq), or pass "
+                "--cluster NAME-1 on the command line"
             )
         case _:
             assert_never(target)

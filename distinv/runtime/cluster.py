@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable
 from contextlib import AsyncExitStack
+from datetime import timedelta
 from pathlib import Path
 from types import TracebackType
 from typing import NoReturn
@@ -21,6 +22,7 @@ import anyio.to_thread
 
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import randomness
+from distinv.api.arguments import seconds_of
 from distinv.config import SECOND, Config, lan, text_name
 from distinv.core.leader import Leader
 from distinv.credentials.key_file import KEY_VARIABLE, load_key
@@ -250,7 +252,7 @@ class Cluster:
         driver.stop()
         await driver.ended.wait()
 
-    async def leave(self, *, timeout: float = 30.0) -> None:
+    async def leave(self, *, timeout: float | timedelta = 30.0) -> None:
         """Leave the cluster permanently and stop. The other servers continue as a smaller cluster.
 
         A leader transfers leadership first. The call returns once a majority of the remaining
@@ -276,7 +278,7 @@ class Cluster:
             return
         driver, leaving = self._require_driver(), self._engine.leaving
         driver.leave()
-        with anyio.move_on_after(timeout):
+        with anyio.move_on_after(seconds_of(timeout)):
             while not (leaving.done or leaving.rejection or driver.ended.is_set()):
                 await anyio.sleep(self._config.timing.heartbeat_us / SECOND)
         if leaving.rejection:

@@ -6,6 +6,7 @@ import os
 import sys
 import warnings
 from collections.abc import Awaitable, Callable, Iterable
+from datetime import timedelta
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypeVar
@@ -16,6 +17,7 @@ from attrs import frozen
 
 from distinv._util.deprecation import renamed_members
 from distinv._util.forks import process_key
+from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking_methods import BlockingInventory
 from distinv.api.calls import Call
@@ -140,7 +142,7 @@ class ThreadBackend(Backend, Generic[Client]):
         connection = self.connection()
         return connection.portal.call(work, connection.client)
 
-    async def send(self, call: Call[T], timeout: float | None) -> T:
+    async def send(self, call: Call[T], timeout: Timeout) -> T:
         connection = self.connection()
         try:
             if (direct := connection.direct) is not None:
@@ -155,13 +157,13 @@ class ThreadBackend(Backend, Generic[Client]):
                 )
             raise
 
-    async def begin(self, call: Call[Any], timeout: float | None) -> Any:
+    async def begin(self, call: Call[Any], timeout: Timeout) -> Any:
         return self.call(lambda client: backend_of(client).begin(call, timeout))
 
     async def end(self, begun: Any) -> Any:
         return self.call(lambda client: backend_of(client).end(begun))
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
+    async def resolve(self, key: str, timeout: Timeout) -> Receipt | RejectionError | None:
         return self.call(lambda client: backend_of(client).resolve(key, timeout))
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
@@ -245,7 +247,7 @@ class InventoryClient(Threaded[client.InventoryClient], ClusterMethods):
         servers: Iterable[str | Address] | None = None,
         plugins: Iterable[object] = (),
         name: str | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         discovery: str | DiscoveryFactory | None = None,
         transport: str | TransportFactory | None = None,
         config: Config | None = None,
@@ -340,7 +342,7 @@ class LiveStock(live.LiveReads):
         """
         return self._live().is_current
 
-    def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:
+    def wait(self, seq: int = 0, *, timeout: float | timedelta = 10.0) -> None:
         """Wait until the copy is loaded and reflects a given command.
 
         Args:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from distinv.client.client import InventoryClient
@@ -17,7 +18,9 @@ if TYPE_CHECKING:  # The blocking client imports this module.
 class ClusterMethods:
     _backend: ThreadBackend[InventoryClient]
 
-    def cluster(self, *, digest: bool = False, timeout: float | None = None) -> ClusterStatus:
+    def cluster(
+        self, *, digest: bool = False, timeout: float | timedelta | None = None
+    ) -> ClusterStatus:
         """Query all servers, and return a summary of their roles and progress.
 
         Args:
@@ -31,7 +34,7 @@ class ClusterMethods:
         return self._backend.call(lambda client: client.cluster(digest=digest, timeout=timeout))
 
     def status(
-        self, *, digest: bool = True, timeout: float | None = None
+        self, *, digest: bool = True, timeout: float | timedelta | None = None
     ) -> tuple[StatusReply, ...]:
         """Return the raw status reply of each reachable server. `cluster` returns a summary.
 
@@ -44,7 +47,7 @@ class ClusterMethods:
         """
         return self._backend.call(lambda client: client.status(digest=digest, timeout=timeout))
 
-    def check_commits(self, *, timeout: float | None = None) -> bool:
+    def check_commits(self, *, timeout: float | timedelta | None = None) -> bool:
         """Check the cluster's health by waiting until it commits a log entry.
 
         The leader appends an empty entry if necessary. The check changes no stock, uses no seq and
@@ -62,7 +65,9 @@ class ClusterMethods:
         """
         return self._backend.call(lambda client: client.check_commits(timeout=timeout))
 
-    def promote_server(self, server: str | int, *, timeout: float | None = None) -> None:
+    def promote_server(
+        self, server: str | int, *, timeout: float | timedelta | None = None
+    ) -> None:
         """Make a server a voter, and wait until a majority of the voters has the change.
 
         A second server is promoted too if that keeps the number of voters odd.
@@ -79,7 +84,11 @@ class ClusterMethods:
         return self._backend.call(lambda client: client.promote_server(server, timeout=timeout))
 
     def remove_server(
-        self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
+        self,
+        server: str | int,
+        *,
+        confirmed: bool = False,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Remove a server from the voters, so that it can be shut down permanently.
 
@@ -102,7 +111,11 @@ class ClusterMethods:
         )
 
     def decommission_server(
-        self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
+        self,
+        server: str | int,
+        *,
+        confirmed: bool = False,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Remove a server from the voters, and tell it to stop.
 
@@ -114,7 +127,7 @@ class ClusterMethods:
         )
 
     def transfer_leadership(
-        self, server: str | int | None = None, *, timeout: float | None = None
+        self, server: str | int | None = None, *, timeout: float | timedelta | None = None
     ) -> None:
         """Transfer leadership to another voter, and wait until it leads.
 
@@ -136,7 +149,7 @@ class ClusterMethods:
         *,
         election: str | None = None,
         multicast: str | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Change the election, the multicast or both on every server, while the cluster runs.
 
@@ -159,7 +172,12 @@ class ClusterMethods:
         )
 
     def limits(
-        self, /, *, confirmed: bool = False, timeout: float | None = None, **changes: float
+        self,
+        /,
+        *,
+        confirmed: bool = False,
+        timeout: float | timedelta | None = None,
+        **changes: float,
     ) -> dict[str, int]:
         """Change the named shared limits on every server, and return all shared limits.
 
@@ -180,7 +198,7 @@ class ClusterMethods:
             lambda client: client.limits(confirmed=confirmed, timeout=timeout, **changes)
         )
 
-    def whoami(self, *, timeout: float | None = None) -> Claims | None:
+    def whoami(self, *, timeout: float | timedelta | None = None) -> Claims | None:
         """Ask the cluster how it has authenticated this client.
 
         Returns:
@@ -189,7 +207,7 @@ class ClusterMethods:
         """
         return self._backend.call(lambda client: client.whoami(timeout=timeout))
 
-    def revoke_credentials(self, name: str, *, timeout: float | None = None) -> bool:
+    def revoke_credentials(self, name: str, *, timeout: float | timedelta | None = None) -> bool:
         """Revoke all credentials issued to a name, on every server.
 
         Commands that are already in flight may still be applied, but none after this method
@@ -208,7 +226,7 @@ class ClusterMethods:
         """
         return self._backend.call(lambda client: client.revoke_credentials(name, timeout=timeout))
 
-    def allow_credentials(self, name: str, *, timeout: float | None = None) -> None:
+    def allow_credentials(self, name: str, *, timeout: float | timedelta | None = None) -> None:
         """Undo a revocation, so that credentials issued to `name` are accepted again.
 
         Raises:
@@ -216,7 +234,7 @@ class ClusterMethods:
         """
         return self._backend.call(lambda client: client.allow_credentials(name, timeout=timeout))
 
-    def revoked(self, *, timeout: float | None = None) -> tuple[RevokedName, ...]:
+    def revoked(self, *, timeout: float | timedelta | None = None) -> tuple[RevokedName, ...]:
         """Return the revoked names, most recent first."""
         return self._backend.call(lambda client: client.revoked(timeout=timeout))
 
@@ -225,7 +243,7 @@ class ClusterMethods:
         key: bytes | str | os.PathLike[str],
         *,
         confirmed: bool = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> tuple[str, ...]:
         """Make every server accept an additional cluster key.
 
@@ -250,7 +268,9 @@ class ClusterMethods:
             lambda client: client.add_key(key, confirmed=confirmed, timeout=timeout)
         )
 
-    def use_key(self, key: bytes | str | os.PathLike[str], *, timeout: float | None = None) -> None:
+    def use_key(
+        self, key: bytes | str | os.PathLike[str], *, timeout: float | timedelta | None = None
+    ) -> None:
         """Make every server encrypt with a key that was added by `add_key`.
 
         This is the second step of a key rotation.
@@ -271,7 +291,7 @@ class ClusterMethods:
         key: bytes | str | os.PathLike[str],
         *,
         confirmed: bool = False,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
     ) -> None:
         """Remove a key from every server, which also invalidates the credentials made with it.
 

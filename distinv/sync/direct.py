@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from attrs import frozen
 
+from distinv.api.arguments import Timeout
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError
@@ -29,7 +30,7 @@ class DirectCalls:
     backend: ClientBackend
     loop: LoopThread
 
-    async def exchange(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> T:
+    async def exchange(self, call: Call[T], timeout: Timeout, trace: bytes = b"") -> T:
         backend, key = self.backend, call.idempotency_key
         if lender := self.loop.free_lender():
             body, deadline = call.encode(), backend.deadline(timeout)

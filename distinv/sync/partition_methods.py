@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from distinv.partitions.client import PartitionedClient
@@ -14,7 +15,7 @@ if TYPE_CHECKING:  # The blocking client imports this module.
 class PartitionMethods:
     _backend: ThreadBackend[PartitionedClient]
 
-    def finish_orders(self, *, timeout: float | None = None) -> FinishReport:
+    def finish_orders(self, *, timeout: float | timedelta | None = None) -> FinishReport:
         """Finish all orders that a crash or an outage interrupted, including other clients' orders.
 
         An order that was already decided is completed. Any other order is aborted, which makes its

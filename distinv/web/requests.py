@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import reduce
 from operator import or_
 from types import NoneType, UnionType
@@ -27,7 +27,16 @@ from typing import (
 import msgspec
 
 from distinv.api import calls
-from distinv.model import MAIN, AttributeValue, Count, Line, Read, Reservation, ReservationState
+from distinv.model import (
+    MAIN,
+    AttributeValue,
+    Count,
+    Line,
+    Read,
+    Receipt,
+    Reservation,
+    ReservationState,
+)
 
 
 class Empty(msgspec.Struct, forbid_unknown_fields=True):
@@ -136,11 +145,13 @@ def _fields_of(builder: Builder) -> dict[str, tuple[Any, ...]]:
 
 
 def _json_type(name: str, hint: Any) -> Any:
-    """Return the JSON type for a type hint. Reservations and stocktakes are given by id."""
+    """Return the JSON type for a type hint. Objects and durations are given as numbers."""
     choices = get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
     if name == "lines":
         return Lines | None if NoneType in choices else Lines
-    return reduce(or_, [each for each in choices if each not in (Reservation, Count)])
+    return reduce(
+        or_, [each for each in choices if each not in (Reservation, Count, Receipt, timedelta)]
+    )
 
 
 def body_of(builder: Builder, title: str, in_path: int) -> type[Body]:

@@ -35,6 +35,7 @@ def _drawn(name: str) -> Callable[[InventoryClient], Any]:
 
 CALLS: dict[str, Callable[[InventoryClient], Any]] = {
     **{name: _drawn(name) for name in [*COMMANDS, *QUERIES]},
+    "set_reorder_point": lambda client: client.set_reorder_point("MUG", 1),
     "iter_counts": lambda client: anext(client.iter_counts()),
     "iter_items": lambda client: anext(client.iter_items()),
     "iter_ledger": lambda client: anext(client.iter_ledger()),

@@ -33,7 +33,8 @@ from distinv.testing.reference.operations import QUERIES, Draw
 from distinv.web import make_app
 from distinv.web.app import OPERATIONS
 
-COMMANDS = [name for name in calls.BUILDERS if name != "execute"]
+COMMANDS = [name for name in calls.BUILDERS if name not in ("execute", "set_reorder_point")]
+"""`set_thresholds` covers `set_reorder_point`, which it calls."""
 ROUTES = {each.name: each for each in OPERATIONS}
 LOCATIONS = ["main", "back", "hidden"]
 MANUAL = Path(__file__).parents[2] / "docs" / "inventory.md"

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Generic, Literal, TypedDict, TypeVar, cast
+from uuid import UUID
 
 from attrs import frozen
 
+from distinv.api.arguments import text_id
 from distinv.api.values import (
     accepted_or_raise,
 )
@@ -55,12 +57,12 @@ class CommandOptions(TypedDict, total=False):
     """
 
     reason: str | None
-    reference: str | None
+    reference: str | UUID | None
     note: str | None
     occurred_at: datetime | None
     late: Literal["auto", "apply"] | None
-    idempotency_key: str | None
-    timeout: float | None
+    idempotency_key: str | UUID | None
+    timeout: float | timedelta | None
 
 
 @frozen
@@ -75,6 +77,8 @@ class Call(Generic[T_co]):
     read: Callable[[Accepted, str | None], T_co]
     sellable_by_default: tuple[str, ...] = ()
     """Names of the locations for which the caller did not pass `sellable`."""
+    receipt_skus: tuple[tuple[int, str], ...] = ()
+    """The index of each operation that reverses a receipt, and a SKU that finds its partition."""
 
     def encode(self) -> bytes:
         """Encode the command.
@@ -107,15 +111,17 @@ def call_of(
 ) -> Call[T]:
     key = options.get("idempotency_key")
     if key is not None:
-        check_key(key)
+        key = checked_key(key)
     commands.check_operation(operation)
     return Call((operation,), key, read)
 
 
-def check_key(key: str) -> None:
+def checked_key(given: str | UUID) -> str:
+    key: str = given if type(given) is str else text_id(given)
     if not is_text(key, LIMITS.key_chars, 1):
         raise InvalidRequest(
-            f"An idempotency key must be a string of 1 to {LIMITS.key_chars} characters."
+            f"An idempotency key must be a string of 1 to {LIMITS.key_chars} characters, or a UUID."
         )
     if ":" in key:  # Only such a key can have the reserved form of a session key.
         commands.check_key(key)
+    return key

@@ -106,8 +106,8 @@ def delete_item(
     return call_of(operation, options, receipt_of)
 
 
-def set_thresholds(
-    sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+def set_reorder_point(
+    sku: str, reorder_point: int | None, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
     """Set or remove the reorder point of an item.
 
@@ -125,6 +125,24 @@ def set_thresholds(
     """
     operation = commands.SetThresholds(text(sku), exact_int(reorder_point), metadata_of(options))
     return call_of(operation, options, receipt_of)
+
+
+def set_thresholds(
+    sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+) -> Call[Receipt]:
+    """Set or remove the reorder point of an item.
+
+    This is another name for `set_reorder_point`.
+
+    Args:
+        sku: SKU of the item.
+        reorder_point: The reorder point, or None to remove it.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownItem: The item does not exist.
+    """
+    return set_reorder_point(sku, reorder_point, **options)
 
 
 def put_location(

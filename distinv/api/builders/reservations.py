@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import timedelta
 from typing import Unpack
 
 from distinv.api.arguments import (
@@ -32,7 +33,7 @@ from distinv.model import (
 def reserve(
     lines: Lines,
     *,
-    ttl: float = 900.0,
+    ttl: float | timedelta = 900.0,
     location: str = MAIN,
     locations: Sequence[str] | None = None,
     split: bool = True,
@@ -160,7 +161,10 @@ def amend(
 
 
 def extend(
-    reservation: int | Reservation, *, ttl: float = 900.0, **options: Unpack[CommandOptions]
+    reservation: int | Reservation,
+    *,
+    ttl: float | timedelta = 900.0,
+    **options: Unpack[CommandOptions],
 ) -> Call[Reservation]:
     """Postpone the expiry of a held reservation.
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Unpack
 
+from attrs import evolve
+
 from distinv.api.arguments import (
     exact_int,
     flag,
@@ -237,7 +239,7 @@ def transfer(
 
 
 def reverse(
-    seq: int,
+    seq: int | Receipt,
     lines: Lines | None = None,
     *,
     location: str | None = None,
@@ -255,7 +257,7 @@ def reverse(
     reversed in parts or with `location` or `restock`, and "correction" otherwise.
 
     Args:
-        seq: Seq of the command to reverse.
+        seq: The receipt or the seq of the command to reverse.
         lines: Positive quantities to reverse, or None for all that remain.
         location: Location that receives the goods of a sale, such as a quarantine. By default, they
             return to the locations that they left.
@@ -275,12 +277,20 @@ def reverse(
         InsufficientStock: The units that the command added are no longer available.
         StaleVersion: The unit or scale of one of its items has changed since.
     """
-    seq, about = exact_int(seq), metadata_of(options)
+    if isinstance(seq, Receipt):
+        if not seq.seq:
+            raise InvalidRequest(
+                "This receipt spans several partitions, which cannot be reversed atomically. Find "
+                "each seq with iter_ledger(sku=...), and call .partition(sku).reverse(seq)."
+            )
+        call = reverse(seq.seq, lines, location=location, restock=restock, **options)
+        return evolve(call, receipt_skus=tuple((0, level.sku) for level in seq.levels[:1]))
+    number, about = exact_int(seq), metadata_of(options)
     if flag("restock", restock) and lines is None and location is None:
-        return call_of(commands.Reverse(seq, about), options, receipt_of)
+        return call_of(commands.Reverse(number, about), options, receipt_of)
     rows = () if lines is None else rows_of(lines)
     if lines is not None and not rows:
         raise InvalidRequest("lines must not be empty. Omit them to reverse all that remains.")
     return call_of(
-        commands.ReverseLines(seq, rows, text(location), restock, about), options, receipt_of
+        commands.ReverseLines(number, rows, text(location), restock, about), options, receipt_of
     )
