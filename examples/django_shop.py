@@ -1,6 +1,12 @@
-"""A single-file Django web shop. Run it with `python examples/django_shop.py runserver`."""
+"""A single-file Django web shop.
+
+python examples/django_shop.py runserver
+python examples/django_shop.py finish    # Finish the checkouts of workers that were killed.
+"""
 
 import json
+import sys
+from typing import Any
 
 from django.conf import settings
 from django.core.management import execute_from_command_line
@@ -9,7 +15,7 @@ from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 from django.views.decorators.http import require_GET, require_http_methods
 
-from distinv import DistinvError, InvalidRequest
+from distinv import DistinvError, InvalidRequest, Reservation
 from distinv.http_errors import problem_of
 from distinv.sync import InventoryClient, LiveStock
 
@@ -40,17 +46,58 @@ def product(request: HttpRequest, sku: str) -> JsonResponse:
     return JsonResponse({"name": stock.get_item(sku).name, "available": stock.available(sku)})
 
 
-@require_http_methods(["PUT"])
-def place_order(request: HttpRequest, order: str) -> JsonResponse:
+def lines_of(request: HttpRequest) -> Any:
     try:
-        lines = json.loads(request.body)
+        return json.loads(request.body)
     except ValueError:
         raise InvalidRequest('The request body must be JSON, such as {"MUG": 2}.') from None
+
+
+@require_http_methods(["PUT"])
+def place_order(request: HttpRequest, order: str) -> JsonResponse:
+    lines = lines_of(request)
     receipt = inventory.purchase(lines, reference=order, idempotency_key=f"order-{order}")
     return JsonResponse({"seq": receipt.seq})
 
 
-urlpatterns = [path("products/<sku>", product), path("orders/<order>", place_order)]
+@require_http_methods(["PUT"])
+def check_out(request: HttpRequest, number: str) -> JsonResponse:
+    lines, key = lines_of(request), f"checkout-{number}"
+    order = finish(inventory.reserve(lines, commit=True, reference=key, idempotency_key=key))
+    return JsonResponse({"state": order.state}, status=200 if order.state == "fulfilled" else 402)
+
+
+def charge(order: Reservation) -> bool:
+    """Return whether the order is paid. Replace this with a call to your payment provider.
+
+    Pass `order.reference` as its idempotency key, so that every attempt gets the same answer.
+    """
+    return True
+
+
+def finish(order: Reservation) -> Reservation:
+    if order.state != "committed":  # Another attempt has finished it.
+        return order
+    if charge(order):  # After an exception the order may be paid, so it stays committed.
+        return inventory.fulfill(order, idempotency_key=f"ship-{order.id}")
+    return inventory.release(order)
+
+
+def finish_checkouts() -> None:
+    for order in inventory.iter_reservations("committed"):
+        if (order.reference or "").startswith("checkout-"):
+            finish(order)
+
+
+urlpatterns = [
+    path("products/<sku>", product),
+    path("orders/<order>", place_order),
+    path("checkouts/<number>", check_out),
+]
 
 if __name__ == "__main__":
-    execute_from_command_line()
+    if sys.argv[1:] == ["finish"]:
+        with inventory:
+            finish_checkouts()
+    else:
+        execute_from_command_line()
