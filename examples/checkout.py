@@ -31,8 +31,13 @@ def check_out(inventory: InventoryClient, order: str, declined: bool) -> None:
         return
 
     # Commit before capturing the payment, so that the goods cannot expire once they are paid for.
-    show("commit", inventory.commit(cart, idempotency_key=f"{order}/commit"))
-    if declined:  # Call your payment provider here, also with an idempotency key.
+    cart = inventory.commit(cart, idempotency_key=f"{order}/commit")
+    show("commit", cart)
+    if cart.state != "committed":  # A concurrent run has ended this order.
+        return
+
+    # Call your payment provider here, with an idempotency key so that all runs get one answer.
+    if declined and not cart.fulfilled:  # An order that is partly shipped has been paid.
         show("release", inventory.release(cart, idempotency_key=f"{order}/release"))
         return
 

@@ -31,7 +31,6 @@ from distinv.testing.processes import ServerProcesses, ServerStatus
 
 OPENING = "opening"
 """Reference under which the opening stock is received."""
-PAGE_ROWS = 1_000
 NO_IMPORTS: Mapping[str, Mapping[str, int]] = {}
 
 
@@ -277,15 +276,10 @@ class Books:
 async def _read_ledger(inventory: InventoryClient) -> dict[str, dict[int, Counter[str]]]:
     """Return all stock changes in the ledger, by reference, seq and SKU."""
     found: dict[str, dict[int, Counter[str]]] = {}
-    after = None
-    while True:
-        page = await inventory.ledger(after=after, limit=PAGE_ROWS)
-        for line in page:
-            seqs = found.setdefault(line.reference or "", {})
-            seqs.setdefault(line.seq, Counter())[line.sku] += line.delta
-        after = page.next
-        if after is None:
-            return found
+    async for line in inventory.iter_ledger():
+        seqs = found.setdefault(line.reference or "", {})
+        seqs.setdefault(line.seq, Counter())[line.sku] += line.delta
+    return found
 
 
 def _reported_and_expected(

@@ -89,6 +89,6 @@ def test_reversed_sale_gives_the_allowance_back(store: InventoryStore) -> None:
     buy = guide("buy")
     store.put_item("CONSOLE")
     store.receive({"CONSOLE": 9})
-    assert [buy(store, "ada", 2), buy(store, "ada", 1)] == ["bought", "limit reached"]
+    assert [buy(store, "ada", "a", 2), buy(store, "ada", "b", 1)] == ["bought", "limit reached"]
     store.reverse(store.level("CONSOLE").version, reason="returned")
-    assert [buy(store, "ada", 2), buy(store, "ada", 1)] == ["bought", "limit reached"]
+    assert [buy(store, "ada", "c", 2), buy(store, "ada", "d", 1)] == ["bought", "limit reached"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, cast
 
@@ -15,7 +16,6 @@ from distinv.model import (
     LedgerEntry,
     Level,
     Line,
-    Page,
     Receipt,
     Reservation,
     Shortage,
@@ -82,8 +82,9 @@ class StoreAsClient:
     def receive(self, reference: str, **lines: int) -> None:
         self._store.receive(lines, reference=reference)
 
-    async def ledger(self, **options: Any) -> Page[LedgerEntry]:
-        return self._store.ledger(**options)
+    async def iter_ledger(self) -> AsyncIterator[LedgerEntry]:
+        for entry in self._store.iter_ledger():
+            yield entry
 
 
 def test_correct_run_has_no_problems() -> None:

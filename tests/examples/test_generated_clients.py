@@ -54,6 +54,8 @@ def test_typescript_client_compiles_and_completes_a_checkout(url: str, tmp_path:
         "shipped 2 MUG",
         "shipped 1 PLATE",
     ]
+    again = run(tmp_path, "node", "dist/checkout.js", url, "order-7")
+    assert again == ["shipped 2 MUG", "shipped 1 PLATE"]
 
 
 @pytest.mark.skipif(not FOR_PYTHON, reason="openapi-python-client is not installed")

@@ -8,14 +8,20 @@ const [baseUrl, order] = process.argv.slice(2)
 const api = createClient<paths>({ baseUrl })
 
 /** Reserve a basket, leaving out unknown items and taking what is left of the others. */
-async function reserve(basket: Record<string, number>, attempt = 1): Promise<Reservation> {
+async function reserve(basket: Record<string, number>): Promise<Reservation> {
   const { data, error } = await api.POST("/reservations", {
-    params: { header: { "Idempotency-Key": `${order}-reserve-${attempt}` } },
+    // A rejection does not use up the key, so one key allows only one reservation for the order.
+    params: { header: { "Idempotency-Key": `${order}-reserve` } },
     body: { lines: basket, reference: order },
   })
   if (data) return data
 
-  if (error.code === "unknown_item" && error.skus?.length) {
+  if (error.code === "idempotency_key_reused") {
+    // Another run has reserved a smaller basket.
+    const found = await api.GET("/reservations", { params: { query: { reference: order } } })
+    if (found.error) throw new Error(found.error.detail)
+    return found.data.items[0]
+  } else if (error.code === "unknown_item" && error.skus?.length) {
     console.log(`not in the catalog: ${error.skus.join(", ")}`)
     for (const sku of error.skus) delete basket[sku]
   } else if (error.code === "insufficient_stock" && error.shortages?.length) {
@@ -27,17 +33,23 @@ async function reserve(basket: Record<string, number>, attempt = 1): Promise<Res
   } else {
     throw new Error(error.detail)
   }
-  return reserve(basket, attempt + 1)
+  return reserve(basket)
 }
 
 for (const sku of ["MUG", "PLATE"]) await api.PUT("/items/{sku}", { params: { path: { sku } } })
-await api.POST("/receive", { body: { lines: { MUG: 10, PLATE: 1 } } })
+await api.POST("/receive", {
+  params: { header: { "Idempotency-Key": "first-delivery" } },
+  body: { lines: { MUG: 10, PLATE: 1 } },
+})
 
 const { id } = await reserve({ MUG: 2, PLATE: 3, FORK: 1, KNIFE: 1 })
 
 // Commit before capturing the payment, so that the reservation cannot expire in between.
-const committed = await api.POST("/reservations/{id}/commit", { params: { path: { id } } })
+const committed = await api.POST("/reservations/{id}/commit", {
+  params: { path: { id }, header: { "Idempotency-Key": `${order}-commit` } },
+})
 if (committed.error) throw new Error(committed.error.detail)
+if (committed.data.state === "released") throw new Error("the order was cancelled")
 
 const shipped = await api.POST("/reservations/{id}/fulfill", {
   params: { path: { id }, header: { "Idempotency-Key": `${order}-ship` } },
