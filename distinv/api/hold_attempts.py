@@ -19,9 +19,11 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, TypeVar
+from uuid import UUID
 
 from attrs import define, evolve
 
+from distinv.api.arguments import Timeout
 from distinv.api.builders.base import Call
 from distinv.api.builders.reservations import commit, extend
 from distinv.api.locations import with_outcome
@@ -48,7 +50,7 @@ class HoldAttempt:
 
     backend: Backend
     reservation: Reservation
-    key: str | None
+    key: str | UUID | None
     has_rival: bool = False
     """Whether another attempt uses this client, so that a commit could be from either."""
     committed_first: bool = False
@@ -69,7 +71,7 @@ class HoldAttempt:
             if self.key is not None:
                 OPEN_ATTEMPTS.remove(self)
 
-    async def join(self, timeout: float | None) -> Reservation:
+    async def join(self, timeout: Timeout) -> Reservation:
         """Announce a retry to earlier attempts, and return the reservation if it is still open."""
         found = self.reservation
         if found.state not in ("held", "committed"):
@@ -84,7 +86,7 @@ class HoldAttempt:
             self.committed_first = found.state == "committed"  # The caller passed `commit=True`.
         return found
 
-    async def share(self, timeout: float | None) -> None:
+    async def share(self, timeout: Timeout) -> None:
         """Keep the block that committed the reservation from releasing it."""
         try:
             call = commit(self.reservation, idempotency_key=self._guard("shared"))
@@ -117,13 +119,13 @@ class HoldAttempt:
     def _guard(self, name: str) -> str:
         return f"distinv-hold/{self.reservation.id}/{name}"
 
-    async def _use_up(self, call: Call[Reservation], timeout: float | None) -> Reservation:
-        with suppress(IdempotencyKeyReused), reading_replayed_result(self.key):
+    async def _use_up(self, call: Call[Reservation], timeout: Timeout) -> Reservation:
+        with suppress(IdempotencyKeyReused), reading_replayed_result(str(self.key)):
             return await self.backend.send(call, timeout)
         raise closed_error(evolve(self.reservation, state="released"))
 
 
-async def send_observed(backend: Backend, call: Call[T], timeout: float | None) -> T:
+async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send a command, and tell the open blocks what it did to their reservations."""
     kinds = {each.kind for each in call.operations}
     if kinds.isdisjoint((Kind.RESERVE, Kind.COMMIT)):
