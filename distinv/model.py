@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar
 
 from attrs import Factory, field, frozen
 
+from distinv._util.pickles import load_older_pickles
 from distinv.errors import InvalidQuantity
 
 T = TypeVar("T")
@@ -652,3 +653,6 @@ class Digest:
 
     seq: int
     value: str
+
+
+load_older_pickles(globals())

@@ -8,6 +8,7 @@ from itertools import combinations
 from attrs import field, frozen
 
 from distinv._util.hosts import format_address
+from distinv._util.pickles import load_older_pickles
 from distinv._util.times import (
     format_time,
 )
@@ -507,3 +508,6 @@ def _silent(info: ServerInfo, role: str) -> ServerStatus:
         None,
         answered=False,
     )
+
+
+load_older_pickles(globals())
