@@ -12,6 +12,7 @@ from __future__ import annotations
 import selectors
 import socket
 import sys
+import time
 from collections.abc import Callable, Generator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
 from threading import get_ident
@@ -19,6 +20,9 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 import anyio
 import anyio.lowlevel
+
+from distinv._util.clock import monotonic_s
+from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
     import asyncio
@@ -422,3 +426,26 @@ class Alarm:
         """Cancel the pending timer."""
         if self._timer is not None:
             self._timer.cancel()
+
+
+def steady_loop(selector: selectors.BaseSelector | None = None) -> asyncio.AbstractEventLoop:
+    """Return an asyncio loop whose clock freezegun cannot stop."""
+    import asyncio
+
+    loop = asyncio.SelectorEventLoop(selector)
+    vars(loop)["time"] = monotonic_s
+    return loop
+
+
+def require_running_clock() -> None:
+    """Raise ConfigError if freezegun has stopped the current loop, where no timeout would end."""
+    if "freezegun" not in sys.modules or time.monotonic.__module__ != "freezegun.api":
+        return
+    # trio adds a random offset of up to 200,000 seconds to the system's clock.
+    now = time.monotonic()
+    if 0 <= anyio.current_time() - now <= 200_000 and time.monotonic() == now:
+        raise ConfigError(
+            "freezegun has stopped the event loop's clock, so calls would hang; use "
+            "freeze_time(..., real_asyncio=True) on asyncio, time-machine, or "
+            "distinv.testing.jumping_clock"
+        )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from distinv._util.clock import slept_us
+from distinv._util.clock import is_mocked, slept_us
 from distinv.config import SECOND, Timing
 from distinv.core.clocks import LogTime, WallClock
 
@@ -26,11 +26,20 @@ def system_clock_us() -> int:
 
 class StoreClock:
     def __init__(self, clock: Callable[[], int]) -> None:
-        self._read = _machine_clock() if clock is system_clock_us else _given_clock(clock)
+        self._clock = clock
+        self._start()
+
+    def _start(self) -> None:
+        """Choose how to read the clock. The jumps of a test's clock take effect at once."""
+        self._is_mocked = is_mocked()
+        is_real = self._clock is system_clock_us and not self._is_mocked
+        self._read = _machine_clock() if is_real else _given_clock(self._clock)
         self._log_time = LogTime()
 
     def now(self, last_us: int) -> int:
         """Return the timestamp for the next entry, given the timestamp of the previous one."""
+        if is_mocked() != self._is_mocked:
+            self._start()
         wall_us, passed_us = self._read()
         self._log_time.observe(last_us, passed_us)
         return max(last_us, wall_us, self._log_time.at(passed_us))

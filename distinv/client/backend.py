@@ -15,7 +15,7 @@ import anyio
 import anyio.to_thread
 
 from distinv._util.clock import monotonic_us
-from distinv._util.eventloop import Future
+from distinv._util.eventloop import Future, require_running_clock
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout, seconds_of
 from distinv.api.backend import Backend
@@ -333,6 +333,7 @@ class ClientBackend(Backend):
         driver = self.opened()
         if not self.is_in_own_loop():
             raise wrong_event_loop()
+        require_running_clock()
         return driver
 
     def opened(self) -> ClientDriver:

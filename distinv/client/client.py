@@ -19,7 +19,7 @@ from attrs import evolve, fields_dict
 from distinv._util.clock import monotonic_us
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import random_id, randomness
-from distinv._util.eventloop import Detached, close_stack, task_check
+from distinv._util.eventloop import Detached, close_stack, require_running_clock, task_check
 from distinv._util.field_types import NUMBER_MAX
 from distinv.api.arguments import Timeout
 from distinv.api.methods import AsyncInventory
@@ -176,6 +176,7 @@ class InventoryClient(AsyncInventory):
         """
         if self._backend.driver is not None:
             raise ConfigError("an InventoryClient can be entered only once; create a new one")
+        require_running_clock()
         self._backend.is_in_own_loop = task_check()
         async with AsyncExitStack() as stack:
             self._backend.driver = await self._open(stack)

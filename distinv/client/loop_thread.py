@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 import anyio
 from anyio.abc import TaskGroup
 
-from distinv._util.eventloop import threadsafe_scheduler
+from distinv._util.eventloop import steady_loop, threadsafe_scheduler
 from distinv._util.threads import Signal, native_ident, new_signal, start_native_thread, uses_gevent
 from distinv.client.attempts import wait_without_table
 from distinv.client.driver import ClientDriver
@@ -183,6 +183,8 @@ class LoopThread:
         options: dict[str, Any] = {"loop_factory": _gevent_loop} if uses_gevent() else {}
         if self._driver is not None and self._backend == "asyncio":
             options.setdefault("loop_factory", partial(self._lending_loop, self._driver))
+        elif self._backend == "asyncio":
+            options.setdefault("loop_factory", steady_loop)
         try:
             anyio.run(self._serve, backend=self._backend, backend_options=options)
         except BaseException as error:
@@ -194,10 +196,8 @@ class LoopThread:
             self._end(ConfigError(f"this {name} is closed; create a new one"))
 
     def _lending_loop(self, driver: Callable[[], ClientDriver | None]) -> asyncio.AbstractEventLoop:
-        import asyncio
-
         self._lender = Lender(lambda: None if self._stopping else driver(), self._wake_up)
-        return asyncio.SelectorEventLoop(self._lender)
+        return steady_loop(self._lender)
 
     async def _serve(self) -> None:
         stopped = anyio.Event()
@@ -228,6 +228,4 @@ def _gevent_loop() -> asyncio.AbstractEventLoop:
 
     Under gevent, the loop's worker threads are greenlets, and an ordinary loop would block them.
     """
-    import asyncio
-
-    return asyncio.SelectorEventLoop(import_module("gevent.selectors").GeventSelector())
+    return steady_loop(import_module("gevent.selectors").GeventSelector())

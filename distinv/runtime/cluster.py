@@ -22,6 +22,7 @@ import anyio.to_thread
 
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import randomness
+from distinv._util.eventloop import require_running_clock
 from distinv.api.arguments import seconds_of
 from distinv.config import SECOND, Config, lan, text_name
 from distinv.core.leader import Leader
@@ -183,6 +184,7 @@ class Cluster:
         """
         if self._opened is not None:
             raise ConfigError("a Cluster can be entered only once; create a new instance")
+        require_running_clock()
         async with AsyncExitStack() as stack:
             self._opened = await open_server(self._plan, stack)
             group = await stack.enter_async_context(anyio.create_task_group())

@@ -7,7 +7,6 @@ system clocks to follow the loop's clock.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import ModuleType
@@ -91,4 +90,4 @@ def _loop_us() -> int:
     try:
         return int(anyio.current_time() * SECOND)
     except RuntimeError:  # A blocking caller runs outside its client's loop, which has this clock.
-        return int(time.monotonic() * SECOND)
+        return int(machine.monotonic_s() * SECOND)

@@ -24,6 +24,7 @@ from attrs import evolve
 
 from distinv import config as presets
 from distinv import sync
+from distinv._util.eventloop import require_running_clock, steady_loop
 from distinv._util.hosts import format_address
 from distinv.client.client import InventoryClient
 from distinv.config import Config, FaultSettings
@@ -202,6 +203,7 @@ class MemoryServer:
         if self._cluster is None:
             return
         if orderly:
+            require_running_clock()
             await self._cluster.stop()
         else:
             self._cluster._require_driver().stop()
@@ -320,7 +322,7 @@ class MemoryCluster:
             **settings: Additional arguments for `InventoryClient`.
         """
         with (
-            start_blocking_portal() as portal,
+            start_blocking_portal(backend_options={"loop_factory": steady_loop}) as portal,
             portal.wrap_async_context_manager(self),
             portal.wrap_async_context_manager(self.client(name, **settings)) as client,
         ):
@@ -446,6 +448,7 @@ class MemoryCluster:
         return len(ends) == 1 and all(applied == last for applied, last in ends)
 
     async def _until(self, what: str, condition: Callable[[], bool]) -> None:
+        require_running_clock()
         with anyio.move_on_after(TIMEOUT_S):
             while not condition():
                 await anyio.sleep(_POLL_S)

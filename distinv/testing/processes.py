@@ -36,6 +36,7 @@ from attrs import evolve, frozen
 
 import distinv
 from distinv import sync
+from distinv._util.eventloop import require_running_clock
 from distinv._util.platforms import require_posix
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
@@ -194,6 +195,7 @@ class ServerProcesses:
         Raises:
             ServerFailed: A server exits or is not ready in time.
         """
+        require_running_clock()
         directory = self.directory
         directory.mkdir(parents=True, exist_ok=True)
         if self.key is not None:

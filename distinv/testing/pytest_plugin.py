@@ -7,12 +7,13 @@ in either mode. The rest of distinv is imported only when a fixture is used.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
+    from distinv.sync import InventoryClient
     from distinv.testing.cluster import CutNetwork, MemoryCluster
 
 
@@ -60,3 +61,12 @@ async def distinv_cluster(distinv_network: CutNetwork) -> AsyncIterator[MemoryCl
 
     async with MemoryCluster(network=distinv_network) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def distinv_inventory() -> Iterator[InventoryClient]:
+    """A blocking client of an empty one-server `MemoryCluster`, for tests without an event loop."""
+    from distinv.testing.cluster import MemoryCluster
+
+    with MemoryCluster(1).blocking_client() as inventory:
+        yield inventory
