@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from distinv.errors import PermissionDenied as PermissionDenied
     from distinv.errors import PluginError as PluginError
     from distinv.errors import QuantityExceeded as QuantityExceeded
+    from distinv.errors import Refused as Refused
     from distinv.errors import Rejected as Rejected
     from distinv.errors import ReservationClosed as ReservationClosed
     from distinv.errors import ReservationExpired as ReservationExpired
@@ -134,7 +135,7 @@ else:
             DistinvError HistoryMismatch IdempotencyKeyReused IdentityInUse InsufficientStock
             InvalidLocation InvalidQuantity InvalidRequest InvalidSku ItemDiscontinued ItemNotEmpty
             LeaderUnreachable LogLost LogUnavailable NoLeader NoQuorum NoServer NotFound
-            OutcomeUnknown Overloaded PermissionDenied PluginError QuantityExceeded Rejected
+            OutcomeUnknown Overloaded PermissionDenied PluginError QuantityExceeded Refused Rejected
             ReservationClosed ReservationExpired StaleVersion StorageError StoreDamaged TimedOut
             TooManyKeys TooManyLines Unavailable UnknownCount UnknownItem UnknownLocation
             UnknownReservation UpgradeNeeded VersionMismatch WatchCompacted WrongEventLoop

@@ -1,7 +1,6 @@
 """The exceptions that distinv raises, grouped by how the caller should react.
 
-- `InvalidRequest`, `NotFound`: Fix the request.
-- `Rejected`: The command was processed and had no effect.
+- `Refused`: The call had no effect, because of its arguments, the stock or the credential.
 - `Unavailable`: The command was not applied, and it is safe to retry.
 - `OutcomeUnknown`: The command may have been applied. Call `resolve` to find out.
 - `WatchCompacted`: Read the stock again, and restart the watch.
@@ -26,21 +25,33 @@ class DistinvError(Exception):
         retryable: Whether the same call may succeed later.
         seq: Seq of the command that failed, or None if it was not assigned one.
         operation: For a rejected `execute`, the index of the operation that caused the rejection.
+        reason: Stable name of the rule that the request broke, such as "not_sellable". It is more
+            specific than `code`, and None if no such name is known.
     """
 
     code: ClassVar[str] = "error"
     retryable: ClassVar[bool] = False
     operation: int = 0
+    reason: str | None = None
 
     def __init__(self, message: str = "", *, seq: int | None = None) -> None:
         super().__init__(message or (type(self).__doc__ or "").partition("\n")[0])
         self.seq = seq
 
 
+class Refused(DistinvError):
+    """The request was definitely refused, so this call had no effect.
+
+    This is the base class of `Rejected`, `NotFound`, `InvalidRequest` and `PermissionDenied`.
+    """
+
+    code = "refused"
+
+
 # --- Invalid requests: fix the request --------------------------------------------------------
 
 
-class InvalidRequest(DistinvError, ValueError):
+class InvalidRequest(Refused, ValueError):
     """The request is invalid, and cannot succeed unless it is changed."""
 
     code = "invalid_request"
@@ -101,7 +112,7 @@ def lost_seq(seq: int) -> str:
 # --- Missing objects --------------------------------------------------------------------------
 
 
-class NotFound(DistinvError, LookupError):
+class NotFound(Refused, LookupError):
     """The requested object does not exist."""
 
     code = "not_found"
@@ -134,7 +145,7 @@ class UnknownCount(NotFound):
 # --- Rejections: the command has a seq, but no effect -----------------------------------------
 
 
-class Rejected(DistinvError):
+class Rejected(Refused):
     """The inventory rejected the command, so it had no effect.
 
     A rejected command is still ordered among all other commands, and `seq` gives its position.
@@ -475,7 +486,7 @@ class VersionMismatch(DistinvError):
     code = "version_mismatch"
 
 
-class PermissionDenied(DistinvError):
+class PermissionDenied(Refused):
     """The cluster key does not match, or the credential does not permit this request."""
 
     code = "permission_denied"

@@ -45,6 +45,7 @@ from distinv.api.values import (
 from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
+from distinv.inventory.protocol.rejections import with_reason
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import (
     MAIN,
@@ -115,7 +116,8 @@ class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
         if isinstance(decoded, queries.Failure):
             if decoded.message == UNKNOWN_QUERY:
                 raise VersionMismatch(UPGRADE_SERVERS)
-            raise class_of(decoded.code)(decoded.message)
+            error = class_of(decoded.code)(decoded.message)
+            raise with_reason(error, decoded.reason, decoded.values)
         try:
             return self.read(decoded)
         except (AttributeError, IndexError, KeyError, TypeError, ValueError, OverflowError):

@@ -172,7 +172,8 @@ class StoreBackend(Backend):
             applied = self._apply(command)
             self.machine.flush()
             self._changed.notify_all()
-        return applied.result, session_key(applied.session, applied.number)
+            result = self.machine.explained(applied.result)
+        return result, session_key(applied.session, applied.number)
 
     async def query(self, prepared: PreparedQuery[T]) -> T:
         read = prepared.options.get("read", "linearizable")

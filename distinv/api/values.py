@@ -15,6 +15,7 @@ from distinv.errors import DistinvError, OutcomeUnknown, Unavailable
 from distinv.inventory.protocol import outcomes, queries
 from distinv.inventory.protocol.outcomes import Accepted, Cancelled, Outcome, TextRejection, Trimmed
 from distinv.inventory.protocol.queries import KeyStatus
+from distinv.inventory.protocol.rejections import with_reason
 from distinv.model import (
     Count,
     CountLine,
@@ -59,6 +60,8 @@ def rejection_error(rejection: TextRejection) -> RejectionError:
     """Return the exception for a rejected command."""
     error = _error_of(rejection)
     error.operation = rejection.operation
+    if isinstance(rejection, outcomes.DecodedRejection):
+        with_reason(error, rejection.reason, rejection.values)
     return error
 
 
@@ -73,7 +76,7 @@ def _error_of(refused: TextRejection) -> RejectionError:
                 return errors.CountBelowCommitted(message, shortages=shortages, seq=seq)
             if kind is errors.QuantityExceeded:
                 return errors.QuantityExceeded(
-                    _naming(message, shortages), shortages=shortages, seq=seq
+                    naming(message, shortages), shortages=shortages, seq=seq
                 )
             return errors.InsufficientStock(message, shortages=shortages, seq=seq)
         case outcomes.ClosedState(state=state):
@@ -90,14 +93,14 @@ def _error_of(refused: TextRejection) -> RejectionError:
             return kind(message, seq=seq)
 
 
-def _naming(message: str, shortages: tuple[Shortage, ...]) -> str:
+def naming(message: str, shortages: tuple[Shortage, ...], most: int = _NAMED_LINES) -> str:
     """Append the lines that were exceeded to a message."""
     parts = [
         f"{each.requested} of {each.sku!r} at {each.location!r} requested, {each.available} left"
-        for each in shortages[:_NAMED_LINES]
+        for each in shortages[:most]
     ]
-    if len(shortages) > _NAMED_LINES:
-        parts.append(f"and {len(shortages) - _NAMED_LINES} more")
+    if len(shortages) > most:
+        parts.append(f"and {len(shortages) - most} more")
     return f"{message.removesuffix('.')}: {'; '.join(parts)}."
 
 

@@ -29,8 +29,6 @@ if TYPE_CHECKING:
 
 _COLUMNS = ("id", "location", "state", "created_at", "reference", "version")
 _LINE_COLUMNS = ("sku", "expected", "counted", "variance", "superseded")
-_OUTDATED = "The stocktake would remove"
-"""Start of the message for a stocktake that would make the stock negative."""
 
 
 def add_to(commands: Commands) -> None:
@@ -190,7 +188,7 @@ def _apply(options: argparse.Namespace) -> int:
             ),
         )
     except InsufficientStock as rejection:
-        if not str(rejection).startswith(_OUTDATED):
+        if rejection.reason != "count_outdated":
             rejection.add_note(
                 "The remaining units are reserved; use --release-held to release the newest "
                 "reservations."

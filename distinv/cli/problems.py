@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from shlex import quote
@@ -46,7 +45,6 @@ _TYPED = {
     "or remove its line.": "or remove its line with `distinv count remove`.",
 }
 """Maps Python method names in error messages to the equivalent CLI commands."""
-_OMITTED_LINES = re.compile(r"and (\d+) more\.$")
 
 
 class ServerStopped(DistinvError):
@@ -101,11 +99,8 @@ def _message(error: DistinvError) -> str:
 
 def _with_every_line(error: QuantityExceeded) -> str:
     """Return the error's message, including the lines that the library omits for brevity."""
-    text = str(error)
-    if (omitted := _OMITTED_LINES.search(text)) is None:
-        return text
-    rest = [
-        f"{each.requested} of {each.sku!r} at {each.location!r} requested, {each.available} left"
-        for each in error.shortages[-int(omitted[1]) :]
-    ]
-    return f"{text[: omitted.start()]}{'; '.join(rest)}."
+    from distinv.api.values import naming
+    from distinv.inventory.protocol.rejections import message_of, reason_of
+
+    message = message_of(*reason_of(error))
+    return naming(message, error.shortages, len(error.shortages)) if message else str(error)

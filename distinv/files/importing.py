@@ -52,6 +52,7 @@ from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import Effect, KeyUse
 from distinv.inventory.protocol.outcomes import Accepted, CountRow
 from distinv.inventory.protocol.queries import Unknown
+from distinv.inventory.protocol.rejections import reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import ImportReport, Item, LevelChange, Location, Shortage
 
@@ -376,8 +377,10 @@ class Import:
         if isinstance(error, InsufficientStock):
             self.reject_shortages(batch.rows, error.shortages)
         elif self.tally.rejected.keys().isdisjoint([row.line for row in batch.rows]):
-            # Find the rows at fault by looking for their SKUs in the error message.
-            keys = {key_of(row) for row in rows if repr(row.sku) in str(error)}
+            if error.reason:  # A rejection that concerns an item has its SKU as the first value.
+                keys = {key_of(row) for row in rows if row.sku in reason_of(error)[1][:1]}
+            else:  # Protocol 1 has only the message.
+                keys = {key_of(row) for row in rows if repr(row.sku) in str(error)}
             for row in [row for row in batch.rows if key_of(row) in keys] or rows:
                 self.tally.reject(row.line, error.code, str(error))
         rest = [row for row in batch.rows if row.line not in self.tally.rejected]

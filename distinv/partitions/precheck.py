@@ -8,12 +8,11 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from distinv.api import query_builders
-from distinv.api.values import class_of
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import ItemEntry, Stock
 from distinv.inventory.protocol.queries import Unknown
-from distinv.inventory.protocol.rejections import Reason, code_of, message_of
+from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Level, Shortage
 from distinv.partitions.requests import Requests
@@ -97,6 +96,6 @@ async def _check_empty(requests: Requests, number: int, location: str) -> None:
 
 
 def _rejection(reason: Reason, name: str, index: int) -> DistinvError:
-    error = class_of(code_of(reason))(message_of(reason, (name,)), seq=NO_SEQ)
-    error.operation = index
+    error = error_of(reason, name)
+    error.seq, error.operation = NO_SEQ, index
     return error

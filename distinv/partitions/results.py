@@ -10,7 +10,13 @@ from msgspec.structs import replace
 from distinv.errors import DistinvError, IdempotencyKeyReused, InsufficientStock
 from distinv.inventory.protocol.commands import Kind, Operation
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.rejections import Reason, message_of
+from distinv.inventory.protocol.rejections import (
+    Reason,
+    hint_in,
+    message_of,
+    reason_of,
+    with_reason,
+)
 from distinv.model import Shortage
 
 NO_SEQ = 0
@@ -54,21 +60,21 @@ def combine_errors(errors: Collection[DistinvError]) -> DistinvError:
         if not isinstance(error, InsufficientStock):
             return error
         shortages += error.shortages
-    combined = shortage_error(shortages)
+    hints = [hint for error in errors for hint in hint_in(*reason_of(error))]
+    combined = shortage_error(shortages, *hints[:1])
     combined.operation = min(error.operation for error in errors)
     return combined
 
 
-def shortage_error(shortages: Sequence[Shortage]) -> InsufficientStock:
+def shortage_error(shortages: Sequence[Shortage], *hint: str) -> InsufficientStock:
     if not shortages:  # The rejection was too large to be stored with its details.
         return InsufficientStock(seq=NO_SEQ)
     sku, location, requested, available = astuple(shortages[0])
-    values, more = (requested, sku, location, available), len(shortages) - 1
-    if more:
-        text = message_of(Reason.SEVERAL_TOO_FEW, (*values, more))
-    else:
-        text = message_of(Reason.TOO_FEW, values)
-    return InsufficientStock(text, shortages=tuple(shortages), seq=NO_SEQ)
+    more = [len(shortages) - 1] if len(shortages) > 1 else []
+    reason = Reason.SEVERAL_TOO_FEW if more else Reason.TOO_FEW
+    values = (requested, sku, location, available, *more, *hint)
+    error = InsufficientStock(message_of(reason, values), shortages=tuple(shortages), seq=NO_SEQ)
+    return with_reason(error, reason, values)
 
 
 def may_be_late(operation: Operation) -> bool:
@@ -90,13 +96,14 @@ def with_advice_for_late(error: InsufficientStock) -> InsufficientStock:
         seq=error.seq,
     )
     advised.operation = error.operation
-    return advised
+    return with_reason(advised, *reason_of(error))
 
 
 def key_reused(key: str, number: int, seq: int) -> IdempotencyKeyReused:
-    return IdempotencyKeyReused(
+    error = IdempotencyKeyReused(
         f"the key {key!r} was already used for a different command, at seq {seq} of partition "
         f"{number}",
         original_seq=seq,
         seq=NO_SEQ,
     )
+    return with_reason(error, Reason.KEY_REUSED, (key, seq))

@@ -115,6 +115,13 @@ class ClientHandler:
         out, self.outbox = self.outbox, []
         return out
 
+    def explained(self, client: NodeId, replies: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Add the machine's advice to the replies to a client whose claims are known."""
+        if client not in self._clients:
+            return replies
+        explain, claims = self._machine.explained, self.permissions.holders.get(client)
+        return tuple([replace(each, result=explain(each.result, claims)) for each in replies])
+
     def take_submissions(self) -> list[LogCommand]:
         commands, self.submitted = self.submitted, []
         self.wants_settings = False

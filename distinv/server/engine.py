@@ -427,6 +427,8 @@ class Engine:
             protocol = endpoint.protocol_of(client)
             if kind is messages.Reply and protocol >= Since.BUNDLES:
                 replies = tuple([reply for _, reply in run])
+                if protocol >= Since.SHORTAGE_HINTS:
+                    replies = self.client_handler.explained(client, replies)
                 for body in encode_bundled(messages.Replies, replies, protocol, context.limits):
                     endpoint.send(client, body, now)
             else:

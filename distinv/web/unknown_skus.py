@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-from ast import literal_eval
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
@@ -15,9 +13,9 @@ from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, UnknownItem
+from distinv.inventory.protocol.rejections import reason_of
 
 _TIMEOUT_S = 2
-_NAMED = re.compile(r"""There is no item ('(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+")""")
 
 
 async def unknown_skus(
@@ -28,8 +26,7 @@ async def unknown_skus(
     `parts` holds the request's `query` and `body`. If the catalog cannot be read, for example with
     a credential that lacks the right, the result has only the SKU that the error names.
     """
-    found = _NAMED.match(str(error))
-    named: list[str] = [literal_eval(found[1])] if found else []
+    named = [str(sku) for sku in reason_of(error)[1]]
     structs = [each for each in parts.values() if isinstance(each, msgspec.Struct)]
     wanted = list(dict.fromkeys([*_skus_in(structs), *named]))
     missing = set(named)

@@ -14,7 +14,7 @@ from distinv.config import Limits, SharedLimits
 from distinv.errors import ConfigError, TooManyKeys, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import PutItem
-from distinv.inventory.protocol.outcomes import Accepted, TextRejection
+from distinv.inventory.protocol.outcomes import Accepted, DecodedRejection, TextRejection
 from distinv.wire.batch import ClusterSettings, LimitChange, LogCommand, SessionCommand
 from distinv.wire.shared_limits import Limit, encode_limits, named_limits
 
@@ -57,7 +57,7 @@ def test_validated_command_obeys_limits_lowered_earlier_in_its_entry(change: Log
     log.replay(follower)
     first, second = [SessionCommand(session, at, 0, keyed(f"item {at}")) for at in (1, 2)]
     expected = log.append(first, change, second)
-    assert [type(outcome(each)) for each in expected] == [Accepted, TextRejection]
+    assert [type(outcome(each)) for each in expected] == [Accepted, DecodedRejection]
     assert follower.was_routine
     assert follower.apply(log.entries[-1], validated=True) == expected
     assert not follower.was_routine

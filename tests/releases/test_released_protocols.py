@@ -23,6 +23,8 @@ HERE = Path(__file__).parent
 LAST = max(RELEASES)
 
 UNRELEASED = {
+    "queries.Failure.reason",
+    "queries.Failure.values",
     "messages.StoreReport",
     "messages.ServerInfo.suspect",
     "messages.StatusReply.store_problem",

@@ -13,6 +13,7 @@ from distinv.inventory.protocol.rejections import Reason
 
 _TEMPLATES: dict[int, str] = {
     Reason.NOT_SELLABLE: "Nothing is sold from {!r}.",
+    Reason.LEVEL_OVERFLOW: "{!r} at {!r} would exceed 63 bits.",
     Reason.UNIT_IS_FIXED: "The unit and scale of {!r} are fixed while there is stock.",
     Reason.LOCATIONS_FULL: "There are {} locations already.",
     Reason.DEFAULT_LOCATION: "The location {!r} stays.",

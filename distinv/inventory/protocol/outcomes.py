@@ -199,6 +199,13 @@ class TextRejection(ArrayStruct, frozen=True, tag=2):
     """Index of the operation that was rejected."""
 
 
+class DecodedRejection(TextRejection, frozen=True):
+    """A `CodedRejection` with its message, as a client sees it. It is never stored."""
+
+    reason: int = 0
+    values: tuple[Value, ...] = ()
+
+
 class CodedRejection(ArrayStruct, frozen=True, tag=5):
     """A rejection as stored since protocol 2, with a reason code instead of a message.
 
@@ -282,16 +289,19 @@ def decode_outcome(
 ) -> Outcome:
     """Decode a server's reply, which may come from a later release.
 
-    Fills in the message of a rejection with `add_message`, or else with `with_message`. Raises
+    Fills in the message of a rejection with `add_message`, or else in today's wording. Raises
     InvalidRequest if the reply is not an outcome.
     """
     try:
         outcome: Recorded = decode_tolerantly(_decoder, data)
     except ValueError:
         raise InvalidRequest("The server's reply is not a valid outcome.") from None
-    if isinstance(outcome, CodedRejection):
-        return (add_message or with_message)(outcome)
-    return outcome
+    if not isinstance(outcome, CodedRejection):
+        return outcome
+    if add_message is not None:
+        return add_message(outcome)
+    fields = msgspec.structs.asdict(outcome)
+    return DecodedRejection(message=message_of(outcome.reason, outcome.values), **fields)
 
 
 def with_message(rejection: CodedRejection) -> TextRejection:

@@ -34,7 +34,7 @@ from distinv.inventory.protocol.outcomes import (
     State,
     ThresholdRow,
 )
-from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.protocol.rejections import Reason, Value
 from distinv.inventory.protocol.rules import (
     LIMITS,
     check_bound,
@@ -425,6 +425,8 @@ class Failure(ArrayStruct, frozen=True, tag=1):
     seq: int
     code: str
     message: str
+    reason: int = 0
+    values: tuple[Value, ...] = ()
 
 
 class Levels(ArrayStruct, frozen=True, tag=2):

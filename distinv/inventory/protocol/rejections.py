@@ -8,7 +8,7 @@ formats the message for display.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TypeAlias
+from typing import TypeAlias, TypeVar
 
 from distinv.errors import (
     AlreadyExists,
@@ -38,13 +38,14 @@ from distinv.errors import (
 )
 
 Value: TypeAlias = int | str
+_Error = TypeVar("_Error", bound=DistinvError)
 
 
 class Reason(IntEnum):
     """Reason for a rejection.
 
     The numbers are stored on disk, so only append new reasons. The values that accompany a reason
-    are stored too, so their order must not change.
+    are stored too, so their order must not change. The names are public, as `error.reason`.
     """
 
     INVALID = 0
@@ -156,6 +157,8 @@ class Reason(IntEnum):
     RESERVATION_NOT_HELD = 101
 
 
+SHORTAGES = Reason.TOO_FEW, Reason.SEVERAL_TOO_FEW
+
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
 _TEXT = " must be a string of at most {} characters, not {}."
 _NUMBER = " must be an int of at least 1, not {}."
@@ -169,7 +172,7 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         InvalidLocation,
         "The location {!r} is not sellable. Transfer the goods to a sellable location first.",
     ),
-    Reason.LEVEL_OVERFLOW: (InvalidQuantity, "{!r} at {!r} would exceed 63 bits."),
+    Reason.LEVEL_OVERFLOW: (InvalidQuantity, "{!r} at {!r} would exceed Limits.level_max."),
     Reason.DISCONTINUED: (ItemDiscontinued, "{!r} is discontinued."),
     Reason.NO_ITEM: (UnknownItem, "There is no item {!r}."),
     Reason.NO_ITEM_YET: (UnknownItem, "There is no item {!r}: create it with put_item first."),
@@ -249,7 +252,10 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
         InvalidQuantity,
         "A delta must be a nonzero int of at most {} in either direction, not {}.",
     ),
-    Reason.LEVEL: (InvalidQuantity, "A stock level must be an int from 0 to 2**63 - 1, not {}."),
+    Reason.LEVEL: (
+        InvalidQuantity,
+        "A stock level must be an int from 0 to Limits.level_max (2**63 - 1 by default), not {}.",
+    ),
     Reason.VERSION: (InvalidRequest, "A version must be an int of 0 or more, not {}."),
     Reason.CONDITIONS: (
         InvalidRequest,
@@ -385,15 +391,26 @@ def code_of(reason: Reason) -> str:
 def message_of(reason: int, values: tuple[Value, ...]) -> str:
     """Format the message for a reason. Return "" for an unknown reason from a later release."""
     try:
-        return _MESSAGES[reason][1].format(*values)
+        return " ".join([_MESSAGES[reason][1].format(*values), *hint_in(reason, values)])
     except (KeyError, IndexError):
         return ""
 
 
+def hint_in(reason: int, values: tuple[Value, ...]) -> tuple[str, ...]:
+    """Return the sentence that `state.elsewhere` has added to a shortage's values, if any."""
+    return (values[-1],) if reason in SHORTAGES and isinstance(values[-1], str) else ()
+
+
 def error_of(reason: Reason, *values: Value) -> DistinvError:
     """Build the exception for a rejection. `reason_of` recovers the reason from the exception."""
-    error = _MESSAGES[reason][0](message_of(reason, values))
-    vars(error)[_REASON] = reason, values
+    return with_reason(_MESSAGES[reason][0](message_of(reason, values)), reason, values)
+
+
+def with_reason(error: _Error, reason: int, values: tuple[Value, ...]) -> _Error:
+    """Record a reason on an exception, unless this release does not know the reason."""
+    if message_of(reason, values):
+        error.reason = Reason(reason).name.lower()
+        vars(error)[_REASON] = Reason(reason), values
     return error
 
 

@@ -14,7 +14,6 @@ from distinv.errors import (
     InvalidRequest,
     NotFound,
     StoreDamaged,
-    UnknownItem,
     lost_seq,
 )
 from distinv.inventory.database.table import Row, Table
@@ -72,7 +71,7 @@ from distinv.inventory.protocol.queries import (
     Unknown,
     UnknownNamesQuery,
 )
-from distinv.inventory.protocol.rejections import error_of
+from distinv.inventory.protocol.rejections import Reason, error_of, reason_of
 from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.item_rows import item_row
@@ -104,7 +103,7 @@ class Reader:
         try:
             return _HANDLERS[type(query)](self, query)
         except (NotFound, InvalidRequest) as error:
-            return Failure(self.seq, error.code, str(error))
+            return Failure(self.seq, error.code, str(error), *reason_of(error))
 
     def resolve(self, query: ResolveQuery) -> Resolved:
         """Return the status of the command that a key identifies; see `KeyStatus`."""
@@ -172,7 +171,7 @@ class Reader:
     def item(self, query: ItemQuery) -> Items:
         cell = self._tables.find_item(query.sku)
         if cell is None:
-            raise UnknownItem(f"There is no item {query.sku!r}.")
+            raise error_of(Reason.NO_ITEM, query.sku)
         return Items(self.seq, (cell.row(),))
 
     def locations(self, query: LocationsQuery) -> Locations:

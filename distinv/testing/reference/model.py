@@ -341,7 +341,9 @@ def plain(value: Any) -> Any:
     if names := _fields(kind):
         return {name: plain(getattr(value, name)) for name in names}
     if isinstance(value, DistinvError):
-        return {"code": value.code, **plain(vars(value))}
+        # The model predicts neither the message nor the reason from which it is formatted.
+        details = {name: each for name, each in vars(value).items() if name.lstrip("_") != "reason"}
+        return {"code": value.code, **plain(details)}
     if isinstance(value, Mapping):
         return {name: plain(each) for name, each in value.items()}
     if isinstance(value, datetime):

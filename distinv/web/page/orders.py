@@ -8,6 +8,8 @@ from typing import Literal, NamedTuple
 
 from starlette.responses import Response
 
+from distinv.api.backend import backend_of
+from distinv.entry import NodeId
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Page, Reservation, ReservationState
 from distinv.web.page.language import FormError
@@ -24,6 +26,7 @@ from distinv.web.page.listing import (
 )
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit, macros
+from distinv.wire.versions import Since
 
 _LINES = 100
 _OPEN: tuple[ReservationState, ...] = ("held", "committed", "waiting")
@@ -159,9 +162,9 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
                     newest_first=show == "all",
                     timeout=READ_TIMEOUT_S,
                 )
-            except InvalidRequest as error:
+            except InvalidRequest:
                 # Servers before protocol 3 know no backorders.
-                if state != "waiting" or "state" not in str(error):
+                if state != "waiting" or not _has_older_server(visit):
                     raise
             else:
                 pages.append(page)
@@ -207,3 +210,10 @@ def _goods_of(lines: list[OrderLine]) -> Literal["missing", "contested", "there"
     if any(line.is_contested for line in lines):
         return "contested"
     return "there" if any(line.open for line in lines) else ""
+
+
+def _has_older_server(visit: Visit) -> bool:
+    endpoint = backend_of(visit.client).endpoint
+    return endpoint is not None and any(
+        0 < endpoint.protocol_of(NodeId(each.node)) < Since.ORDERS for each in visit.client.servers
+    )
