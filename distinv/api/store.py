@@ -22,6 +22,7 @@ from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
 from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
+from distinv.inventory.database.file import sharing_advice
 from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.protocol.queries import History, KeyStatus
@@ -80,6 +81,9 @@ class InventoryStore(BlockingInventory):
     ) -> None:
         self._backend = StoreBackend(os.fspath(path), name, clock, limits)
         self.machine = self._backend.machine
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.machine.path!r} seq={self.seq}>"
 
     def __enter__(self) -> Self:
         return self
@@ -147,7 +151,8 @@ class StoreBackend(Backend):
         if self._is_forked_child:
             raise StorageError(
                 f"The store {self.machine.path} belongs to process {self._process}, which opened "
-                "it before forking. Only one process can use a store."
+                "it before forking. Only one process can use a store. "
+                + sharing_advice(self.machine.path)
             )
         return self._lock
 

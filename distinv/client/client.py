@@ -166,6 +166,12 @@ class InventoryClient(AsyncInventory):
 
     # --- Opening and closing ------------------------------------------------------------------
 
+    def __repr__(self) -> str:
+        backend = self._backend
+        state = "closed" if backend.is_closed else "open" if backend.driver else "unopened"
+        name = backend.claims.name if backend.claims else self._name
+        return f"<{type(self).__name__} {self._cluster_name!r} name={name!r} {state}>"
+
     async def __aenter__(self) -> Self:
         """Open the client's sockets, and start discovering servers in the background.
 

@@ -91,6 +91,9 @@ class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
     secret: Annotated[bytes, Meta(min_length=32, max_length=32)]
     """Key that encrypts the datagrams between the credential's holder and the servers."""
 
+    def __repr__(self) -> str:
+        return f"<Credential {self.claims!r}>"
+
 
 encode_claims = msgspec.msgpack.Encoder().encode
 _claims_decoder = msgspec.msgpack.Decoder(Claims)

@@ -121,6 +121,9 @@ class PartitionedClient(AsyncInventory):
         self._detached: Detached | None = None
         self._stack = AsyncExitStack()
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {list(self._clients)}>"
+
     async def __aenter__(self) -> Self:
         """Open the client of each partition, without waiting for any server. Raises ConfigError."""
         async with AsyncExitStack() as stack:

@@ -172,6 +172,9 @@ class Cluster:
 
     # --- lifecycle ------------------------------------------------------------------------------
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self._name!r} server_name={self._server_name!r}>"
+
     async def __aenter__(self) -> Cluster:
         """Open the data directory and the sockets, and start the server.
 

@@ -75,6 +75,7 @@ class ThreadBackend(Backend, Generic[Client]):
         unused = make()  # Report invalid settings now, not on the first call.
         self.claims = backend_of(unused).claims
         self._class_name = type(unused).__name__
+        self._unopened = repr(unused)
         self._make: Callable[[], Client] = make
         self._event_loop = event_loop
         self._closed = False
@@ -82,6 +83,12 @@ class ThreadBackend(Backend, Generic[Client]):
         """The running client of each process, by process id. Each process needs its own, because
         threads do not survive a fork.
         """
+
+    def describe(self) -> str:
+        """Return the blocking client's repr, without starting it."""
+        connection = self.connections.get(process_key())
+        text = self._unopened if connection is None else repr(connection.client)
+        return "<sync." + (text.replace(" unopened>", " closed>") if self._closed else text)[1:]
 
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
         if is_finalizing() or getattr(self, "_closed", True):  # `__init__` may have failed.
@@ -192,6 +199,9 @@ class Threaded(BlockingInventory, Generic[Client]):
     """Base class of the blocking clients."""
 
     _backend: ThreadBackend[Client]
+
+    def __repr__(self) -> str:
+        return self._backend.describe()
 
     def __enter__(self) -> Self:
         self._backend.connection().portal.call(

@@ -258,6 +258,9 @@ class MemoryCluster:
         self._stack = AsyncExitStack()
         self._group: TaskGroup | None = None
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name!r} {list(self.servers)}>"
+
     async def __aenter__(self) -> Self:
         async with AsyncExitStack() as stack:
             stack.enter_context(loop_time())

@@ -14,6 +14,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from shlex import quote
 from threading import Lock
 
 from distinv._util.durable import sync_descriptor, sync_path
@@ -38,6 +39,14 @@ _INSTALL = "-install"
 _SIDECAR_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
+def sharing_advice(path: object) -> str:
+    return (
+        "For several workers, run one server on this data: stop them, run `distinv restore "
+        f"{quote(str(path))} --cluster shop --data shop-data --keep-numbers` and `distinv serve "
+        "--cluster shop --data shop-data`, and use distinv.sync.InventoryClient('shop') in each."
+    )
+
+
 class FileLock:
     """An exclusive lock on a store, held until `close` is called or the process ends."""
 
@@ -55,7 +64,8 @@ class FileLock:
             os.close(self._descriptor)
             if isinstance(error, BlockingIOError):
                 raise StorageError(
-                    f"the store {path} is in use; close it first, or choose another file"
+                    f"the store {path} is in use; close it first, or choose another file. "
+                    + sharing_advice(path)
                 ) from error
             raise StorageError(
                 f"the store {path} cannot be locked: {error}; put it on a local disk, because "
