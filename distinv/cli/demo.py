@@ -374,15 +374,9 @@ class Workload:
         acknowledged = {reference: seq for seq, reference, accepted in self._responses if accepted}
         found: dict[str, set[int]] = {}
         async with self._servers.client("auditor") as inventory:
-            after = None
-            while True:
-                page = await inventory.ledger(after=after, limit=1_000, timeout=self._timeout)
-                for line in page:
-                    if line.kind == "ship":
-                        found.setdefault(line.reference or "", set()).add(line.seq)
-                after = page.next
-                if after is None:
-                    break
+            async for line in inventory.iter_ledger(timeout=self._timeout):
+                if line.kind == "ship":
+                    found.setdefault(line.reference or "", set()).add(line.seq)
         wrong = {
             reference
             for reference in acknowledged.keys() | found.keys()

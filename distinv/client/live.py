@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
 from typing import Any, Self
@@ -18,9 +18,9 @@ import anyio
 from attrs import evolve
 
 from distinv._util.eventloop import close_stack
+from distinv.api import paging, query_builders
 from distinv.api.arguments import seconds_of
 from distinv.api.backend import backend_of
-from distinv.api.paging import PAGE_ROWS
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
@@ -41,7 +41,7 @@ from distinv.errors import (
     VersionMismatch,
     WatchCompacted,
 )
-from distinv.model import MAIN, Item, Level, Page
+from distinv.model import MAIN, Item, Level
 
 STALE_AFTER_S = 3.0
 """Time without a response after which the copy counts as stale.
@@ -256,14 +256,19 @@ class LiveStock(LiveReads):
 
     async def _load(self) -> tuple[StockCopy, Watch]:
         client, copy = self._client, StockCopy()
+
+        async def add_all(listing: Callable[..., Any]) -> None:
+            async for page in paging.pages(self._backend, listing):
+                copy.add(page)
+
         start = await self._backend.next_history(Watch())
         copy.add(await client.list_locations())
-        await _add_all(copy, client.list_items)
-        await _add_all(copy, client.list_levels)
+        await add_all(query_builders.list_items)
+        await add_all(query_builders.list_levels)
         try:
-            await _add_all(copy, client.list_reorder_points)
+            await add_all(query_builders.list_reorder_points)
         except (InvalidRequest, VersionMismatch):  # The server's protocol is older than 3.
-            await _add_all(copy, client.list_low_stock)
+            await add_all(query_builders.list_low_stock)
         # Start a little earlier, so that there are recent changes to display immediately.
         earlier = min(RECENT_ROWS, (start.seq - start.oldest) // (2 if start.oldest else 1))
         watch = Watch(after=str(WatchToken(start.cluster, start.seq - earlier, 0)))
@@ -303,14 +308,6 @@ class LiveStock(LiveReads):
                 self.leader_changes.appendleft((datetime.now(UTC), leader.name))
             self._leader = leader.node
         return leader is not None
-
-
-async def _add_all(copy: StockCopy, listing: Callable[..., Awaitable[Page[Any]]]) -> None:
-    page = await listing(limit=PAGE_ROWS)
-    copy.add(page)
-    while page.next is not None:
-        page = await listing(after=page.next, limit=PAGE_ROWS)
-        copy.add(page)
 
 
 async def follow(stock: LiveStock) -> None:

@@ -18,7 +18,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Literal, TypeAlias, cast
 
-from distinv.api import query_builders
+from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, StorageError, VersionMismatch
 from distinv.files.barcodes import cell_of
@@ -36,12 +36,10 @@ from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.history import SIGNALS, Kind
 from distinv.inventory.protocol.outcomes import ItemRow, ThresholdRow
 from distinv.inventory.protocol.queries import HistoryRow
-from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import ExportReport, Item, Level, LowStock, Page
 
 ExportKind: TypeAlias = Literal["levels", "items"]
 
-PAGE_ROWS = LIMITS.page_rows
 COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
@@ -122,14 +120,14 @@ class ConsistentExport:
                 seqs.append(page.as_of)
 
         if self.needs_items:
-            await store(_pages(backend, query_builders.list_items), self.describe)
+            await store(paging.pages(backend, query_builders.list_items), self.describe)
         if self.what == "items":
             await store(reorder_point_pages(backend), self._add_reorder_points)
         listing = query_builders.list_levels if self.what == "levels" else query_builders.list_items
-        await store(_pages(backend, listing), self.add)
+        await store(paging.pages(backend, listing), self.add)
         position = seqs[0], 0
         while position[0] < seqs[-1]:
-            history = await backend.query(query_builders.history(position, PAGE_ROWS))
+            history = await backend.query(query_builders.history(position, paging.PAGE_ROWS))
             self._replay(row for row in history.rows if row.seq <= seqs[-1])
             position = history.end
         return seqs[-1]
@@ -260,29 +258,15 @@ class ConsistentExport:
             yield sku, sum(on_hand for *_, on_hand in group)
 
 
-async def _pages(
-    backend: Backend, listing: Callable[..., query_builders.PreparedQuery[Any]]
-) -> AsyncIterator[Page[Any]]:
-    after = None
-    while True:
-        yield (page := await backend.query(listing(after=after, limit=PAGE_ROWS)))
-        if (after := page.next) is None:
-            return
-
-
 async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[LowStock]]:
     """Yield all reorder points, or none if the servers are too old to list them."""
-    after = None
-    while True:
-        try:
-            page = await backend.query(query_builders.list_reorder_points("", after, PAGE_ROWS))
-        except (InvalidRequest, VersionMismatch):
-            if after is not None:
-                raise
-            return
-        yield page
-        if (after := page.next) is None:
-            return
+    page = None
+    try:
+        async for page in paging.pages(backend, query_builders.list_reorder_points):
+            yield page
+    except (InvalidRequest, VersionMismatch):
+        if page is not None:
+            raise
 
 
 async def export_past(

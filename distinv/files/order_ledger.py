@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import AsyncGenerator, Collection, Iterable, Iterator
-from contextlib import aclosing, suppress
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from hashlib import sha256
@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from attrs import Factory, define
 
-from distinv.api import query_builders
+from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, VersionMismatch
@@ -145,13 +145,13 @@ class OrderLedger:
     async def load(self, references: Collection[str]) -> None:
         """Read the entries with these references."""
         backend = self._backend
-        first = await backend.query_page(partial(_page, query_builders.ledger, limit=1), None)
+        first = await backend.query_page(lambda at: query_builders.ledger(after=at, limit=1), None)
         self._is_archived = first.archived_to > 0
         for entry in () if backend.is_partitioned else first:
             self._begins_us = time_us_of(entry.at)
         if not backend.is_partitioned:
-            latest = partial(_page, query_builders.ledger, limit=_RECENT_ENTRIES, newest_first=True)
-            sales = [at for at in await backend.query_page(latest, None) if at.kind in _SALES]
+            latest = query_builders.ledger(limit=_RECENT_ENTRIES, newest_first=True)
+            sales = [at for at in await backend.query(latest) if at.kind in _SALES]
             numbers = filter(None, [_NUMBER.fullmatch(at.reference or "") for at in sales])
             forms = Counter([(at[1], len(at[2]) * (at[2][0] == "0"), at[3]) for at in numbers])
             self._forms = [form for form, _ in forms.most_common(_FORMS_MAX)]
@@ -163,14 +163,13 @@ class OrderLedger:
         """Scan the ledger if that is cheaper than looking up each reference."""
         pages = len(references) // LOOKUPS_PER_PAGE
         if pages and commands <= pages * LIMITS.page_rows:
-            async with aclosing(self._pages(query_builders.ledger)) as scan:
-                async for page in scan:
-                    self._add([each for each in page if each.reference in references])
-                    if page.next is None:
-                        await self._complete()
-                        return
-                    if not (pages := pages - 1):
-                        break
+            async for page in self._pages(query_builders.ledger):
+                self._add([each for each in page if each.reference in references])
+                if page.next is None:
+                    await self._complete()
+                    return
+                if not (pages := pages - 1):
+                    break
         await self.refresh(references)
 
     async def _load_withdrawn(self) -> None:
@@ -223,11 +222,8 @@ class OrderLedger:
                 self._add(page)
         await self._complete()
 
-    async def _pages(self, listing: Any, **filters: Any) -> AsyncGenerator[Page[Any], None]:
-        query = partial(_page, listing, limit=LIMITS.page_rows, **filters)
-        yield (page := await self._backend.query_page(query, None))
-        while page.next is not None:
-            yield (page := await self._backend.query_page(query, page.next))
+    def _pages(self, listing: Any, **filters: Any) -> AsyncIterator[Page[Any]]:
+        return paging.pages(self._backend, partial(listing, **filters))
 
     def _add(self, entries: Iterable[LedgerEntry]) -> None:
         has_history = not self._backend.is_partitioned
@@ -456,10 +452,6 @@ class OrderLedger:
 
 
 _Reversal = Reversed | PartlyReversed
-
-
-def _page(listing: Any, after: Any, **arguments: Any) -> Any:
-    return listing(after=after, **arguments)
 
 
 def _comeback(seq: int, reversed_seq: int, units: Counter[Key], effect: Effect) -> _Comeback:

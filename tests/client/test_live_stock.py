@@ -75,7 +75,7 @@ async def trade(client, random, commands):
 @pytest.mark.parametrize("anyio_backend", ["trio"], indirect=True)
 @pytest.mark.parametrize("seed", sweep(range(4), default=1))
 async def test_live_stock_matches_servers_under_random_commands(seed, monkeypatch):
-    monkeypatch.setattr(live, "PAGE_ROWS", 1)
+    monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 1)
     random = Random(seed)
     async with MemoryCluster(1) as shop, shop.client() as client:
         await trade(client, random, 80)

@@ -70,7 +70,7 @@ class Trading(InventoryStore):
 def test_export_is_consistent_during_concurrent_writes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("distinv.files.exporting.PAGE_ROWS", 2)
+    monkeypatch.setattr("distinv.api.paging.PAGE_ROWS", 2)
     with Trading() as store:
         intercept(store, "query", store.query)
         skus = [f"sku-{number}" for number in range(9)]

@@ -21,7 +21,6 @@ from distinv.web.page.listing import (
     item_of,
     may_change,
     page_number,
-    read_all,
     scanned_sku,
 )
 from distinv.web.page.routes import PageRoute
@@ -52,8 +51,8 @@ def routes() -> list[PageRoute]:
 async def listing(visit: Visit) -> Response:
     if visit.is_unchanged(visit.stock.copy.counted_at):
         return visit.not_modified()
-    fetch = partial(visit.client.list_counts, timeout=READ_TIMEOUT_S)
-    counts = [each async for each in read_all(fetch)][::-1]
+    listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
+    counts = [each async for each in listed][::-1]
     closed = [each for each in counts if each.state != "open"][:_CLOSED_SHOWN]
     return visit.render(
         "stocktakes", counts=[each for each in counts if each.state == "open"] + closed

@@ -5,7 +5,6 @@ from __future__ import annotations
 import secrets
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -19,7 +18,6 @@ from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
 from distinv.web.page import upload_steps
 from distinv.web.page.language import FormError
-from distinv.web.page.listing import read_all
 from distinv.web.page.multipart import read_form
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.spreadsheets import attachment
@@ -232,7 +230,7 @@ async def _choices(visit: Visit) -> dict[str, Any]:
     # In an outage, the page shows a warning, and the upload must stay reachable.
     with suppress(Unavailable, OutcomeUnknown):
         if visit.may("count"):
-            fetch = partial(visit.client.list_counts, timeout=READ_TIMEOUT_S)
-            counts = [each async for each in read_all(fetch) if each.state == "open"]
+            listed = visit.client.iter_counts(timeout=READ_TIMEOUT_S)
+            counts = [each async for each in listed if each.state == "open"]
     locations = visit.locations()
     return {"kinds": kinds, "counts": [each for each in counts if each.location in locations]}
