@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from distinv import calls as calls
     from distinv._util.version import __version__ as __version__
     from distinv.api.calls import CommandOptions as CommandOptions
+    from distinv.api.json_values import to_json as to_json
     from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
     from distinv.api.query_builders import ReadOptions as ReadOptions
     from distinv.api.store import InventoryStore as InventoryStore
@@ -122,6 +123,7 @@ else:
         "distinv": "calls",
         "distinv._util.version": "__version__",
         "distinv.api.calls": "CommandOptions",
+        "distinv.api.json_values": "to_json",
         "distinv.api.locations": "LocationReopenedWarning",
         "distinv.api.query_builders": "ReadOptions",
         "distinv.api.store": "InventoryStore",

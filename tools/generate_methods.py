@@ -37,6 +37,7 @@ from distinv.api import calls, holding, paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.blocking import iterate_now, run_now
 from distinv.api.calls import CommandOptions
+from distinv.api.cursors import cursor_of
 from distinv.api.methods import AsyncInventory
 from distinv.api.query_builders import ReadOptions
 """
@@ -150,7 +151,7 @@ def paged(query: Method, build: str) -> Iterator[Method]:
     yield replace(
         query,
         docstring=f"{summary}\n\n{note}\n\n{rest}",
-        value=f"self._backend.query_page(lambda after: {build}, after)",
+        value=f"self._backend.query_page(lambda after: {build}, cursor_of(after))",
     )
     note = (
         f"This iterates over all pages of `{query.name}`, and the options apply to each page. The "

@@ -15,6 +15,7 @@ from distinv.api import calls, holding, paging, query_builders
 from distinv.api.backend import Backend
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
 from distinv.api.calls import CommandOptions
+from distinv.api.cursors import cursor_of
 from distinv.api.query_builders import ReadOptions
 from distinv.model import (
     MAIN,
@@ -994,7 +995,8 @@ class AsyncMethods:
             **options: See `ReadOptions`.
         """
         return await self._backend.query_page(
-            lambda after: query_builders.list_items(prefix, after, limit, **options), after
+            lambda after: query_builders.list_items(prefix, after, limit, **options),
+            cursor_of(after),
         )
 
     def iter_items(self, prefix: str = "", **options: Unpack[ReadOptions]) -> AsyncIterator[Item]:
@@ -1059,7 +1061,7 @@ class AsyncMethods:
             lambda after: query_builders.list_levels(
                 prefix, location, below, after, limit, at=at, **options
             ),
-            after,
+            cursor_of(after),
         )
 
     def iter_levels(
@@ -1145,7 +1147,7 @@ class AsyncMethods:
                 newest_first=newest_first,
                 **options,
             ),
-            after,
+            cursor_of(after),
         )
 
     def iter_ledger(
@@ -1255,7 +1257,7 @@ class AsyncMethods:
                 newest_first=newest_first,
                 **options,
             ),
-            after,
+            cursor_of(after),
         )
 
     def iter_reservations(
@@ -1318,7 +1320,7 @@ class AsyncMethods:
             **options: See `ReadOptions`.
         """
         return await self._backend.query_page(
-            lambda after: query_builders.list_counts(after, limit, **options), after
+            lambda after: query_builders.list_counts(after, limit, **options), cursor_of(after)
         )
 
     def iter_counts(self, **options: Unpack[ReadOptions]) -> AsyncIterator[Count]:
@@ -1359,7 +1361,7 @@ class AsyncMethods:
         """
         return await self._backend.query_page(
             lambda after: query_builders.list_uncounted(count, prefix, after, limit, **options),
-            after,
+            cursor_of(after),
         )
 
     def iter_uncounted(
@@ -1404,7 +1406,8 @@ class AsyncMethods:
             **options: See `ReadOptions`.
         """
         return await self._backend.query_page(
-            lambda after: query_builders.list_low_stock(prefix, after, limit, **options), after
+            lambda after: query_builders.list_low_stock(prefix, after, limit, **options),
+            cursor_of(after),
         )
 
     def iter_low_stock(
@@ -1443,7 +1446,8 @@ class AsyncMethods:
             **options: See `ReadOptions`.
         """
         return await self._backend.query_page(
-            lambda after: query_builders.list_reorder_points(prefix, after, limit, **options), after
+            lambda after: query_builders.list_reorder_points(prefix, after, limit, **options),
+            cursor_of(after),
         )
 
     def iter_reorder_points(

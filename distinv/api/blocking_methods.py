@@ -17,6 +17,7 @@ from distinv.api.backend import Backend
 from distinv.api.blocking import iterate_now, run_now
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
 from distinv.api.calls import CommandOptions
+from distinv.api.cursors import cursor_of
 from distinv.api.methods import AsyncInventory
 from distinv.api.query_builders import ReadOptions
 from distinv.api.values import (
@@ -1045,7 +1046,8 @@ class BlockingInventory:
         """
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_items(prefix, after, limit, **options), after
+                lambda after: query_builders.list_items(prefix, after, limit, **options),
+                cursor_of(after),
             )
         )
 
@@ -1114,7 +1116,7 @@ class BlockingInventory:
                 lambda after: query_builders.list_levels(
                     prefix, location, below, after, limit, at=at, **options
                 ),
-                after,
+                cursor_of(after),
             )
         )
 
@@ -1204,7 +1206,7 @@ class BlockingInventory:
                     newest_first=newest_first,
                     **options,
                 ),
-                after,
+                cursor_of(after),
             )
         )
 
@@ -1318,7 +1320,7 @@ class BlockingInventory:
                     newest_first=newest_first,
                     **options,
                 ),
-                after,
+                cursor_of(after),
             )
         )
 
@@ -1385,7 +1387,7 @@ class BlockingInventory:
         """
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_counts(after, limit, **options), after
+                lambda after: query_builders.list_counts(after, limit, **options), cursor_of(after)
             )
         )
 
@@ -1431,7 +1433,7 @@ class BlockingInventory:
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_uncounted(count, prefix, after, limit, **options),
-                after,
+                cursor_of(after),
             )
         )
 
@@ -1480,7 +1482,8 @@ class BlockingInventory:
         """
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_low_stock(prefix, after, limit, **options), after
+                lambda after: query_builders.list_low_stock(prefix, after, limit, **options),
+                cursor_of(after),
             )
         )
 
@@ -1524,7 +1527,7 @@ class BlockingInventory:
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_reorder_points(prefix, after, limit, **options),
-                after,
+                cursor_of(after),
             )
         )
 

@@ -1,17 +1,21 @@
-"""Conversion of results and errors to JSON values, for the command line and HTTP."""
+"""Conversion of results and errors to JSON values, for applications, HTTP and the command line."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import dataclasses
+from collections.abc import AsyncIterator, Iterator, Mapping
 from datetime import datetime
 from functools import cache
 from inspect import signature
 from typing import Any
 
 import attrs
+import msgspec
 
 from distinv import errors
+from distinv.api.cursors import encode_cursor
 from distinv.errors import DistinvError
+from distinv.model import Page, Receipt
 
 WIDE_ID = {"wide_id": True}
 """Metadata of a field with 64-bit ids, which lose digits as numbers in JavaScript.
@@ -21,6 +25,59 @@ In JSON, such a field is accompanied by `NAME_str`, which has the ids as decimal
 
 _SCALARS = frozenset({str, int, bool, type(None)})
 _signature = cache(signature)
+_encode = msgspec.json.Encoder(enc_hook=dict).encode
+"""JSON encoder. msgspec handles attrs classes itself; the hook converts other mappings to dicts."""
+
+
+def to_json(value: object) -> Any:
+    """Convert a result to JSON-compatible dicts and lists, in the format of the HTTP API.
+
+    Times become ISO 8601 strings. A page's `next` becomes a string that you can pass as `after`.
+
+    Args:
+        value: The result of any method, an error, or a list, dict or dataclass that contains them.
+            Collect the rows of an iterator in a list first.
+
+    Raises:
+        TypeError: The value contains an object that has no JSON form.
+    """
+    return msgspec.json.decode(as_json(value))
+
+
+def as_json(value: object) -> bytes:
+    """Like `to_json`, but return the encoded JSON."""
+    return _encode(_encodable(value))
+
+
+def _encodable(value: Any) -> Any:
+    """Replace the parts of a value that msgspec would encode wrongly or not at all."""
+    kind: type = type(value)
+    if isinstance(value, Page):
+        page = {"items": value.items, "next": encode_cursor(value.next), "as_of": value.as_of}
+        return page | {"archived_to": value.archived_to} if value.archived_to else page
+    if isinstance(value, Receipt):
+        _ = value.levels  # Levels are computed lazily, and the encoder skips unset fields.
+    if kind in _SCALARS or kind.__module__ == Page.__module__:
+        return value
+    if isinstance(value, DistinvError):
+        return {**plain_error(value), "detail": str(value)}
+    if attrs.has(kind) and wide_ids(kind):
+        return plain(value)
+    if names := _record_names(kind):
+        return {name: _encodable(getattr(value, name)) for name in names}
+    if isinstance(value, Mapping):
+        return {name: _encodable(part) for name, part in value.items()}
+    if isinstance(value, Iterator | AsyncIterator):
+        raise TypeError("cannot convert an iterator to JSON; collect its rows in a list first")
+    return [*map(_encodable, value)] if isinstance(value, list | tuple) else value
+
+
+@cache
+def _record_names(kind: type) -> tuple[str, ...] | None:
+    """Return the field names of a dataclass, an attrs class, a struct or a named tuple."""
+    if dataclasses.is_dataclass(kind):
+        return tuple(each.name for each in dataclasses.fields(kind))
+    return _field_names(kind) or getattr(kind, "__struct_fields__", getattr(kind, "_fields", None))
 
 
 @cache
@@ -35,7 +92,7 @@ def wide_ids(kind: type) -> tuple[str, ...]:
 
 
 def plain(value: Any) -> Any:
-    """Convert a model value to JSON-compatible types. Times become ISO 8601 strings."""
+    """Convert a model value to JSON-compatible types, as the command line prints it."""
     kind: type = type(value)
     if kind in _SCALARS:
         return value

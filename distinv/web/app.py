@@ -20,6 +20,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
+from distinv.api.json_values import as_json
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable, UnknownItem
@@ -42,7 +43,7 @@ from distinv.web.guards import (
 from distinv.web.idempotency import KeysInUse, key_as_sent, key_to_use, unquoted
 from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
-from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Call, Operation, as_json
+from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Call, Operation
 from distinv.web.page.site import Site
 from distinv.web.page.visit import CREDENTIAL_COOKIE
 from distinv.web.prefix import UnderPrefix, checked_prefix

@@ -7,9 +7,7 @@ decode requests and to generate the OpenAPI document.
 
 from __future__ import annotations
 
-import json
 import re
-from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 from functools import partial
@@ -24,13 +22,13 @@ from distinv._util.times import (
 from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
-from distinv.api.json_values import plain, plain_error
+from distinv.api.cursors import decode_cursor
+from distinv.api.json_values import to_json
 from distinv.api.locations import with_outcome
 from distinv.api.query_builders import ReadOptions
 from distinv.client.client import InventoryClient
-from distinv.client.status import ClusterStatus
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
-from distinv.model import Item, Level, Location, Page, Receipt, Reservation
+from distinv.model import Item, Level, Location, Receipt, Reservation
 from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import RequestError
@@ -238,23 +236,10 @@ def query_arguments(query: msgspec.Struct) -> dict[str, Any]:
     arguments = msgspec.structs.asdict(query)
     for name, text in arguments.items():
         if name == "after":
-            arguments[name] = cursor(text)
+            arguments[name] = decode_cursor(text)
         elif name in MOMENTS:
             arguments[name] = _seq_or_time(name, text)
     return arguments
-
-
-def cursor(text: str | None) -> Any:
-    """Decode a pagination cursor made by `encode_cursor`. Raises InvalidRequest."""
-    if text is None:
-        return None
-    try:
-        found = json.loads(urlsafe_b64decode(text + "=" * (-len(text) % 4)))
-    except (ValueError, RecursionError):
-        raise InvalidRequest(
-            "`after` must be the unmodified `next` value of the previous page."
-        ) from None
-    return tuple(found) if isinstance(found, list) else found
 
 
 def _seq_or_time(name: str, text: str | None) -> int | datetime | None:
@@ -268,12 +253,6 @@ def _seq_or_time(name: str, text: str | None) -> int | datetime | None:
             f"`{name}` must be a seq, or a time with a time zone, such as 2027-01-31T18:00Z or "
             "2027-01-31T19:00%2B01:00 (`+` must be encoded in a URL)."
         ) from None
-
-
-def encode_cursor(after: Any) -> str | None:
-    if after is None:
-        return None
-    return urlsafe_b64encode(json.dumps(after).encode()).decode("ascii").rstrip("=")
 
 
 # --- catalog --------------------------------------------------------------------------------------
@@ -521,22 +500,5 @@ async def outcome(call: Call) -> Outcome:
     if found is None:
         return Outcome("none")
     if isinstance(found, DistinvError):
-        return Outcome("refused", problem={**plain_error(found), "detail": str(found)})
+        return Outcome("refused", problem=to_json(found))
     return Outcome("applied", found)
-
-
-_encode = msgspec.json.Encoder(enc_hook=dict).encode
-"""JSON encoder. msgspec handles attrs classes itself; the hook converts other mappings to dicts."""
-
-
-def as_json(value: Any) -> bytes:
-    """Encode a response body as JSON, converting the cursor of a page to text."""
-    if isinstance(value, Page):
-        page = {"items": value.items, "next": encode_cursor(value.next), "as_of": value.as_of}
-        value = page | {"archived_to": value.archived_to} if value.archived_to else page
-    elif isinstance(value, ClusterStatus):
-        value = plain(value)  # This is slower, but adds the string forms of the ids.
-    receipt = value.receipt if isinstance(value, Outcome) else value
-    if isinstance(receipt, Receipt):
-        _ = receipt.levels  # Levels are computed lazily, and the encoder skips unset fields.
-    return _encode(value)

@@ -18,12 +18,13 @@ from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from distinv.api.backend import backend_of
+from distinv.api.json_values import as_json
 from distinv.api.watching import HistoryPosition, Watch, WatchToken
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Progress
-from distinv.web.operations import Call, as_json, operation
+from distinv.web.operations import Call, operation
 from distinv.web.problems import problem
 from distinv.web.requests import WatchQuery
 

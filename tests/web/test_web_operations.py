@@ -10,7 +10,8 @@ import subprocess
 import pytest
 
 from distinv import InventoryClient, Page
-from distinv.web import app, operations
+from distinv.api.json_values import as_json
+from distinv.web import app
 
 pytestmark = pytest.mark.anyio
 
@@ -143,5 +144,5 @@ async def test_watch_event_includes_the_ledger_entries_of_every_order(call):
 
 
 def test_ledger_page_says_when_older_entries_are_archived():
-    assert b'"archived_to":7' in operations.as_json(Page((), None, 9, 7))
-    assert b"archived_to" not in operations.as_json(Page((), None, 9))
+    assert b'"archived_to":7' in as_json(Page((), None, 9, 7))
+    assert b"archived_to" not in as_json(Page((), None, 9))

@@ -10,10 +10,11 @@ import anyio
 import pytest
 
 from distinv import Change, new_key
+from distinv.api.json_values import as_json
 from distinv.credentials import make_claims
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import watching
-from distinv.web.operations import Call, as_json
+from distinv.web.operations import Call
 from distinv.web.requests import WatchQuery
 from distinv.wire.keyring import make_credential
 
