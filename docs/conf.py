@@ -38,6 +38,10 @@ def _readable_defaults(app, what, name, obj, options, signature, returns):
         return None
     signature = re.sub(r"<function (\w+)>", r"\1", signature)
     signature = re.sub(r"([A-Z]\w+)\(\w+=(?:[^()]|\([^()]*\))*\)", r"\1()", signature)
+    # The common options are documented once, instead of with every method.
+    for first, kind in ("reason", "CommandOptions"), ("read", "ReadOptions"):
+        options = f"**options: ~typing.Unpack[~distinv.{kind}]"
+        signature = re.sub(rf"(\*, )?\b{first}: .*NoOptions\]", options, signature)
     return signature.replace("NOTHING", "..."), returns
 
 
@@ -47,6 +51,7 @@ def _google_style(app, what, name, obj, options, lines):
     The napoleon extension would also read the text before an attribute's first colon as its type.
     """
     if what not in ("attribute", "data", "property"):
+        lines[:] = [re.sub(r"(\w+, )+timeout:", "**options:", line) for line in lines]
         config = Config(napoleon_use_rtype=False, napoleon_use_ivar=True)
         lines[:] = GoogleDocstring(lines, config, app, what, name, obj).lines()
 

@@ -1,8 +1,8 @@
 """Generate the methods of the clients and the store: `python tools/generate_methods.py`.
 
 Editors read source code, so every method must exist as a `def`. Each is copied from the one
-function that holds its signature and docstring. jedi cannot expand `**options`, so the classes that
-use it also get a stub file, which lists the options as keyword parameters.
+function that holds its signature and docstring. jedi cannot expand `**options`, and reads stubs
+unreliably for inherited methods, so each option becomes a keyword parameter.
 
 The sources are parsed, not imported, so this works even if the generated files are broken.
 """
@@ -32,14 +32,13 @@ IMPORTS = """
 from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 from distinv.api import calls, holding, paging, query_builders
+from distinv.api.arguments import NoOptions
 from distinv.api.backend import Backend
 from distinv.api.blocking import iterate_now, run_now
-from distinv.api.calls import CommandOptions
 from distinv.api.cursors import cursor_of
 from distinv.api.methods import AsyncInventory
-from distinv.api.query_builders import ReadOptions
 """
 """Names that the methods may need besides those of their sources. Ruff removes the unused ones."""
 
@@ -57,6 +56,8 @@ class Method:
     """The expression to return."""
     setup: str = ""
     """A statement to run first."""
+    own_options: tuple[str, ...] = ()
+    """Options that `value` uses by name, instead of passing them on."""
     is_async: bool = False
 
     @property
@@ -71,7 +72,7 @@ class Method:
         given = self.parameters
         assert not given.vararg, self.name
         keywords = [f"{each.arg}={each.arg}" for each in given.kwonlyargs]
-        rest = [f"**{given.kwarg.arg}"] if given.kwarg else []
+        rest = [f"**{'given' if self.options else given.kwarg.arg}"] if given.kwarg else []
         return ", ".join(
             [*(each.arg for each in given.posonlyargs[1:] + given.args), *keywords, *rest]
         )
@@ -125,9 +126,12 @@ def commands() -> Iterator[Method]:
     for each in (each for path in COMMANDS for each in functions(path)):
         if each.options == "CommandOptions":
             value = f"calls.send(self._backend, calls.{each.name}({each.arguments}), timeout)"
-            setup = 'timeout = options.pop("timeout", None)'
             yield replace(
-                each, returns=inner(each.returns), value=value, setup=setup, is_async=True
+                each,
+                returns=inner(each.returns),
+                value=value,
+                own_options=("timeout",),
+                is_async=True,
             )
 
 
@@ -166,7 +170,7 @@ def paged(query: Method, build: str) -> Iterator[Method]:
         f"AsyncIterator[{inner(query.returns)}]",
         f"{summary}\n\n{fill(note, 92)}\n\n{rest}",
         value=f"paging.rows(self._backend, lambda after, limit: {build})",
-        setup="query_builders.checked(options)",
+        setup="query_builders.checked(given)",
     )
 
 
@@ -178,7 +182,8 @@ def hold(function: str, manager: str) -> Method:
 
 def others() -> Iterator[Method]:
     for each in functions(OTHERS, "AsyncInventory"):
-        yield replace(each, value=f"AsyncInventory.{each.name}(self, {each.arguments})")
+        value = f"AsyncInventory.{each.name}(cast(AsyncInventory, self), {each.arguments})"
+        yield replace(each, value=value)
 
 
 def blocking(method: Method) -> Method:
@@ -199,29 +204,38 @@ def in_loop(path: str, class_name: str) -> Iterator[Method]:
 # --- Writing the files ------------------------------------------------------------------------
 
 
-def heading(method: Method, parameters: ast.arguments) -> str:
-    listed = ", ".join(
-        filter(None, ["" if parameters.posonlyargs else "self", ast.unparse(parameters)])
+def with_named_options(method: Method) -> Method:
+    """Add a parameter for each option. Only those that are set go into `given`, which is faster."""
+    parameters, names = deepcopy(method.parameters), []
+    parameters.kwarg.annotation = ast.parse("Unpack[NoOptions]", mode="eval").body
+    setup = ["given: Any = options"]
+    for each in statements(OPTIONS[method.options], method.options):
+        if isinstance(each, ast.AnnAssign):
+            names.append(name := each.target.id)
+            default = OPTION_DEFAULTS.get(name)
+            parameters.kwonlyargs.append(ast.arg(name, each.annotation))
+            parameters.kw_defaults.append(ast.Constant(default))
+            if name not in method.own_options:
+                differs = "is not" if default is None else "!="
+                setup.append(f"if {name} {differs} {default!r}: given[{name!r}] = {name}")
+    return replace(
+        method,
+        parameters=parameters,
+        docstring=method.docstring.replace("**options:", f"{', '.join(names)}:"),
+        setup="\n".join([*setup, method.setup]).strip(),
     )
-    return f"{'async ' * method.is_async}def {method.name}({listed}) -> {method.returns}:"
 
 
 def definition(method: Method) -> str:
+    if method.options:
+        method = with_named_options(method)
+    parameters = method.parameters
+    listed = ("" if parameters.posonlyargs else "self, ") + ast.unparse(parameters)
+    heading = f"{'async ' * method.is_async}def {method.name}({listed}) -> {method.returns}:"
     end = "\n" if "\n" in method.docstring else ""
     result = f"return {'await ' * method.is_async}{method.value}"
     body = "\n".join(filter(None, [f'"""{method.docstring}{end}"""', method.setup, result]))
-    return f"{heading(method, method.parameters)}\n{indent(body, '    ')}"
-
-
-def stub(method: Method) -> str:
-    parameters = deepcopy(method.parameters)
-    if method.options:
-        parameters.kwarg = None
-        for each in statements(OPTIONS[method.options], method.options):
-            if isinstance(each, ast.AnnAssign):
-                parameters.kwonlyargs.append(ast.arg(each.target.id, each.annotation))
-                parameters.kw_defaults.append(ast.Constant(OPTION_DEFAULTS.get(each.target.id)))
-    return f"{heading(method, parameters)} ..."
+    return f"{heading}\n{indent(body, '    ')}"
 
 
 def module(sources: Sequence[str], start: str, members: Iterator[str]) -> str:
@@ -246,12 +260,11 @@ def generate() -> dict[Path, str]:
         hold("blocking_hold", "AbstractContextManager"),
     ]
     for path, name, methods in (
-        ("api/async_methods", "AsyncMethods", asynchronous),
-        ("api/blocking_methods", "BlockingInventory", blocked),
+        ("api/async_methods.py", "AsyncMethods", asynchronous),
+        ("api/blocking_methods.py", "BlockingInventory", blocked),
     ):
         sources, start = [*COMMANDS, QUERIES, HOLD, OTHERS], f"class {name}:\n    _backend: Backend"
-        files[PACKAGE / f"{path}.py"] = module(sources, start, map(definition, methods))
-        files[PACKAGE / f"{path}.pyi"] = module(sources, start, map(stub, methods))
+        files[PACKAGE / path] = module(sources, start, map(definition, methods))
     for path, name, package, client in (
         ("sync/cluster_methods.py", "ClusterMethods", "client", "InventoryClient"),
         ("sync/partition_methods.py", "PartitionMethods", "partitions", "PartitionedClient"),

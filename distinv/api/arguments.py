@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from operator import index
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypedDict
 from uuid import UUID
 
 from distinv.config import SECOND
@@ -74,6 +74,10 @@ def rows_of(lines: Lines) -> tuple[LineRow, ...]:
 
 _OPTIONS = frozenset({"reason", "reference", "note", "occurred_at", "late", "idempotency_key"})
 """Names of the keyword options that every command accepts (see `calls.CommandOptions`)."""
+
+
+class NoOptions(TypedDict):
+    """No further keywords. A method collects unknown ones only to report the valid options."""
 
 
 def check_keywords(options: Mapping[str, Any], known: frozenset[str], what: str) -> None:

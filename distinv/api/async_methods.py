@@ -12,11 +12,12 @@ from typing import Any, Literal, Unpack
 from uuid import UUID
 
 from distinv.api import calls, holding, paging, query_builders
+from distinv.api.arguments import (
+    NoOptions,
+)
 from distinv.api.backend import Backend
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
-from distinv.api.calls import CommandOptions
 from distinv.api.cursors import cursor_of
-from distinv.api.query_builders import ReadOptions
 from distinv.model import (
     MAIN,
     AttributeValue,
@@ -31,6 +32,7 @@ from distinv.model import (
     Location,
     LowStock,
     Page,
+    Read,
     Receipt,
     Reservation,
     ReservationState,
@@ -51,7 +53,14 @@ class AsyncMethods:
         barcodes: Sequence[str] | None = None,
         discontinued: bool | None = None,
         if_version: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Item:
         """Create an item, or update the given fields of an existing item.
 
@@ -68,7 +77,7 @@ class AsyncMethods:
             discontinued: Whether the item can no longer be received or backordered.
             if_version: Apply the command only if the item has this version. Pass 0 to require that the
                 item does not exist yet.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The item after the change.
@@ -78,7 +87,19 @@ class AsyncMethods:
             ItemNotEmpty: The unit or scale would change while the item has stock or backorders.
             Rejected: The unit would change while the item has a reorder point.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
             calls.put_item(
@@ -90,33 +111,67 @@ class AsyncMethods:
                 barcodes=barcodes,
                 discontinued=discontinued,
                 if_version=if_version,
-                **options,
+                **given,
             ),
             timeout,
         )
 
     async def delete_item(
-        self, sku: str, *, if_version: int | None = None, **options: Unpack[CommandOptions]
+        self,
+        sku: str,
+        *,
+        if_version: int | None = None,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Delete an item that has no stock and no backorders, along with its reorder point.
 
         Args:
             sku: SKU of the item.
             if_version: Apply the command only if the item has this version.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
             ItemNotEmpty: The item still has stock or backorders.
             StaleVersion: The item's version differs from `if_version`.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.delete_item(sku, if_version=if_version, **options), timeout
+            self._backend, calls.delete_item(sku, if_version=if_version, **given), timeout
         )
 
     async def set_reorder_point(
-        self, sku: str, reorder_point: int | None, **options: Unpack[CommandOptions]
+        self,
+        sku: str,
+        reorder_point: int | None,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Set or remove the reorder point of an item.
 
@@ -127,18 +182,41 @@ class AsyncMethods:
         Args:
             sku: SKU of the item.
             reorder_point: The reorder point, or None to remove it.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.set_reorder_point(sku, reorder_point, **options), timeout
+            self._backend, calls.set_reorder_point(sku, reorder_point, **given), timeout
         )
 
     async def set_thresholds(
-        self, sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+        self,
+        sku: str,
+        *,
+        reorder_point: int | None,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Set or remove the reorder point of an item.
 
@@ -147,20 +225,41 @@ class AsyncMethods:
         Args:
             sku: SKU of the item.
             reorder_point: The reorder point, or None to remove it.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend,
-            calls.set_thresholds(sku, reorder_point=reorder_point, **options),
-            timeout,
+            self._backend, calls.set_thresholds(sku, reorder_point=reorder_point, **given), timeout
         )
 
     async def put_location(
-        self, name: str, *, sellable: bool | None = IMPLICIT_TRUE, **options: Unpack[CommandOptions]
+        self,
+        name: str,
+        *,
+        sellable: bool | None = IMPLICIT_TRUE,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Location:
         """Create a location, or change whether stock can be sold from it.
 
@@ -169,7 +268,7 @@ class AsyncMethods:
             sellable: Whether stock can be shipped or reserved there. With None, a new location is
                 sellable and an existing one is left unchanged. If you omit this argument and that makes
                 an existing location sellable, a `LocationReopenedWarning` is issued.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The location after the change.
@@ -177,25 +276,61 @@ class AsyncMethods:
         Raises:
             InvalidLocation: The name is invalid, or there are already `Limits.locations_max` locations.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.put_location(name, sellable=sellable, **options), timeout
+            self._backend, calls.put_location(name, sellable=sellable, **given), timeout
         )
 
-    async def delete_location(self, name: str, **options: Unpack[CommandOptions]) -> Receipt:
+    async def delete_location(
+        self,
+        name: str,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Receipt:
         """Delete a location that has no stock and no backorders.
 
         Args:
             name: Name of the location.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownLocation: The location does not exist.
             ItemNotEmpty: The location still has stock or backorders.
             InvalidLocation: The location is "main", which cannot be deleted.
         """
-        timeout = options.pop("timeout", None)
-        return await calls.send(self._backend, calls.delete_location(name, **options), timeout)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return await calls.send(self._backend, calls.delete_location(name, **given), timeout)
 
     async def reserve(
         self,
@@ -207,7 +342,14 @@ class AsyncMethods:
         split: bool = True,
         keep: int = 0,
         commit: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Reserve units for a limited time, for all lines or none.
 
@@ -224,7 +366,7 @@ class AsyncMethods:
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
             commit: Commit the reservation at once, so that it never expires.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The new reservation. If the idempotency key was already used, the original reservation is
@@ -237,7 +379,19 @@ class AsyncMethods:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
             calls.reserve(
@@ -248,7 +402,7 @@ class AsyncMethods:
                 split=split,
                 keep=keep,
                 commit=commit,
-                **options,
+                **given,
             ),
             timeout,
         )
@@ -259,7 +413,14 @@ class AsyncMethods:
         *,
         location: str = MAIN,
         at_most: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Order units that need not be in stock yet.
 
@@ -273,7 +434,7 @@ class AsyncMethods:
             location: Location for lines that do not specify one.
             at_most: Maximum number of units that may wait for each level, including those of other
                 orders. The cap also applies when this order is amended.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The new reservation.
@@ -286,10 +447,22 @@ class AsyncMethods:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
-            calls.backorder(lines, location=location, at_most=at_most, **options),
+            calls.backorder(lines, location=location, at_most=at_most, **given),
             timeout,
         )
 
@@ -300,7 +473,14 @@ class AsyncMethods:
         *,
         location: str | None = None,
         if_version: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Replace the open lines of a reservation.
 
@@ -312,7 +492,7 @@ class AsyncMethods:
             location: Location for lines that do not specify one. By default, a SKU stays where it is
                 reserved, and a new SKU comes from the location of the reservation's first open line.
             if_version: Apply the command only if the reservation has this version.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation.
@@ -328,10 +508,22 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: An increase is at a location that is not sellable.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
-            calls.amend(reservation, lines, location=location, if_version=if_version, **options),
+            calls.amend(reservation, lines, location=location, if_version=if_version, **given),
             timeout,
         )
 
@@ -340,7 +532,14 @@ class AsyncMethods:
         reservation: int | Reservation,
         *,
         ttl: float | timedelta = 900.0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Postpone the expiry of a held reservation.
 
@@ -349,7 +548,7 @@ class AsyncMethods:
         Args:
             reservation: The reservation or its id.
             ttl: Minimum number of seconds from now until the reservation expires.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation.
@@ -359,13 +558,33 @@ class AsyncMethods:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
-        return await calls.send(
-            self._backend, calls.extend(reservation, ttl=ttl, **options), timeout
-        )
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return await calls.send(self._backend, calls.extend(reservation, ttl=ttl, **given), timeout)
 
     async def commit(
-        self, reservation: int | Reservation, **options: Unpack[CommandOptions]
+        self,
+        reservation: int | Reservation,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Commit a reservation, so that it no longer expires.
 
@@ -374,7 +593,7 @@ class AsyncMethods:
 
         Args:
             reservation: The reservation or its id.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The committed reservation.
@@ -385,8 +604,20 @@ class AsyncMethods:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
-        return await calls.send(self._backend, calls.commit(reservation, **options), timeout)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return await calls.send(self._backend, calls.commit(reservation, **given), timeout)
 
     async def release(
         self,
@@ -394,7 +625,14 @@ class AsyncMethods:
         lines: Lines | None = None,
         *,
         if_held: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Release a reservation or a part of it, making the units available again.
 
@@ -405,7 +643,7 @@ class AsyncMethods:
             lines: Quantities to release, or None for all that are open. Releasing the last open unit
                 ends the reservation.
             if_held: Raise `Rejected` unless the reservation is still held. Not allowed with `lines`.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation.
@@ -415,16 +653,36 @@ class AsyncMethods:
             ReservationClosed: The reservation was fulfilled, or has ended and `lines` are given.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.release(reservation, lines, if_held=if_held, **options), timeout
+            self._backend, calls.release(reservation, lines, if_held=if_held, **given), timeout
         )
 
     async def fulfill(
         self,
         reservation: int | Reservation,
         lines: Lines | None = None,
-        **options: Unpack[CommandOptions],
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Ship the open units of a reservation, or a part of them.
 
@@ -434,7 +692,7 @@ class AsyncMethods:
             reservation: The reservation or its id.
             lines: Quantities to ship, or None for all that are open. Shipping the last open unit ends
                 the reservation.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation. Its `version` is the seq of this shipment, for `reverse`.
@@ -446,13 +704,34 @@ class AsyncMethods:
             ReservationClosed: The reservation was already fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
-        return await calls.send(
-            self._backend, calls.fulfill(reservation, lines, **options), timeout
-        )
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return await calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
 
     async def receive(
-        self, lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]
+        self,
+        lines: Lines,
+        *,
+        location: str = MAIN,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Add incoming units to the stock.
 
@@ -460,7 +739,7 @@ class AsyncMethods:
             lines: Quantities to add, as a mapping from SKU to quantity, a `Line`, or a sequence of
                 lines.
             location: Location for lines that do not specify one.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -470,9 +749,21 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             ItemDiscontinued: An item is discontinued.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.receive(lines, location=location, **options), timeout
+            self._backend, calls.receive(lines, location=location, **given), timeout
         )
 
     async def ship(
@@ -483,7 +774,14 @@ class AsyncMethods:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Remove outgoing units from the stock, for all lines or none.
 
@@ -495,7 +793,7 @@ class AsyncMethods:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -506,11 +804,23 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
             calls.ship(
-                lines, location=location, locations=locations, split=split, keep=keep, **options
+                lines, location=location, locations=locations, split=split, keep=keep, **given
             ),
             timeout,
         )
@@ -523,7 +833,14 @@ class AsyncMethods:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Record a sale, removing the sold units from the stock for all lines or none.
 
@@ -536,7 +853,7 @@ class AsyncMethods:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -547,11 +864,23 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
             calls.purchase(
-                lines, location=location, locations=locations, split=split, keep=keep, **options
+                lines, location=location, locations=locations, split=split, keep=keep, **given
             ),
             timeout,
         )
@@ -562,7 +891,14 @@ class AsyncMethods:
         delta: int | None = None,
         *,
         location: str = MAIN,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Correct the stock by positive or negative quantities.
 
@@ -571,7 +907,7 @@ class AsyncMethods:
                 Alternatively, a single SKU.
             delta: The change, if `lines` is a single SKU.
             location: Location for lines that do not specify one.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -582,9 +918,21 @@ class AsyncMethods:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.adjust(lines, delta, location=location, **options), timeout
+            self._backend, calls.adjust(lines, delta, location=location, **given), timeout
         )
 
     async def set_on_hand(
@@ -596,7 +944,14 @@ class AsyncMethods:
         if_version: int | None = None,
         if_on_hand: int | None = None,
         force: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Set the quantity on hand of one SKU at one location.
 
@@ -613,7 +968,7 @@ class AsyncMethods:
             if_version: Apply the command only if the level has this version.
             if_on_hand: Apply the command only if this quantity is on hand.
             force: Apply the command without a precondition.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new level.
@@ -624,7 +979,19 @@ class AsyncMethods:
             UnknownItem: The item does not exist.
             UnknownLocation: The location does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
             calls.set_on_hand(
@@ -634,13 +1001,25 @@ class AsyncMethods:
                 if_version=if_version,
                 if_on_hand=if_on_hand,
                 force=force,
-                **options,
+                **given,
             ),
             timeout,
         )
 
     async def transfer(
-        self, lines: Lines, source: str, destination: str, **options: Unpack[CommandOptions]
+        self,
+        lines: Lines,
+        source: str,
+        destination: str,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Move stock from one location to another.
 
@@ -651,7 +1030,7 @@ class AsyncMethods:
                 lines. The lines must not specify a location.
             source: Location to take the units from.
             destination: Location to move the units to.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels at both locations.
@@ -662,9 +1041,21 @@ class AsyncMethods:
             UnknownLocation: A location does not exist.
             InvalidLocation: The source and destination are the same, or a line has a location.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.transfer(lines, source, destination, **options), timeout
+            self._backend, calls.transfer(lines, source, destination, **given), timeout
         )
 
     async def reverse(
@@ -674,7 +1065,14 @@ class AsyncMethods:
         *,
         location: str | None = None,
         restock: bool = True,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Take back goods from a sale, or undo the stock movements of a mistaken command.
 
@@ -692,7 +1090,7 @@ class AsyncMethods:
             location: Location that receives the goods of a sale, such as a quarantine. By default, they
                 return to the locations that they left.
             restock: Pass False to record the return of a sale without adding the goods to the stock.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -707,21 +1105,45 @@ class AsyncMethods:
             InsufficientStock: The units that the command added are no longer available.
             StaleVersion: The unit or scale of one of its items has changed since.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
-            calls.reverse(seq, lines, location=location, restock=restock, **options),
+            calls.reverse(seq, lines, location=location, restock=restock, **given),
             timeout,
         )
 
-    async def open_count(self, *, location: str = MAIN, **options: Unpack[CommandOptions]) -> Count:
+    async def open_count(
+        self,
+        *,
+        location: str = MAIN,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Count:
         """Start a stocktake of one location.
 
         Sales and other commands can continue during the stocktake.
 
         Args:
             location: Name of the location.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The new stocktake, to pass to `record_count` and `apply_count`.
@@ -730,9 +1152,21 @@ class AsyncMethods:
             UnknownLocation: The location does not exist.
             Rejected: `Limits.counts_max` stocktakes are already open.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.open_count(location=location, **options), timeout
+            self._backend, calls.open_count(location=location, **given), timeout
         )
 
     async def record_count(
@@ -741,7 +1175,14 @@ class AsyncMethods:
         lines: Lines,
         *,
         add: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> tuple[CountLine, ...]:
         """Record counted quantities in an open stocktake.
 
@@ -756,7 +1197,7 @@ class AsyncMethods:
             lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
                 sequence of lines. The lines must not specify a location.
             add: Add to the quantities recorded so far, for a SKU that is on several shelves.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The lines that this command recorded, with their expected quantities and variances.
@@ -768,29 +1209,64 @@ class AsyncMethods:
             Rejected: `add` is set, and a line has been superseded.
             TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.record_count(count, lines, add=add, **options), timeout
+            self._backend, calls.record_count(count, lines, add=add, **given), timeout
         )
 
     async def remove_from_count(
-        self, count: int | Count, skus: Sequence[str], **options: Unpack[CommandOptions]
+        self,
+        count: int | Count,
+        skus: Sequence[str],
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Remove lines from an open stocktake, so that applying it leaves their SKUs unchanged.
 
         Args:
             count: The stocktake or its id.
             skus: SKUs of the lines.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             NotFound: The stocktake has no line for one of the SKUs.
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
-            self._backend, calls.remove_from_count(count, skus, **options), timeout
+            self._backend, calls.remove_from_count(count, skus, **given), timeout
         )
 
     async def apply_count(
@@ -799,7 +1275,14 @@ class AsyncMethods:
         *,
         on_shortage: Literal["reject", "release_held"] = "reject",
         if_version: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Finish a stocktake, and correct the stock by the differences that it found.
 
@@ -814,7 +1297,7 @@ class AsyncMethods:
                 rest are covered.
             if_version: Apply the stocktake only if it has this version. Pass the `version` that
                 `get_count` returned, to apply exactly the lines that you have reviewed.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels, any released reservations and any superseded lines.
@@ -830,34 +1313,82 @@ class AsyncMethods:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return await calls.send(
             self._backend,
-            calls.apply_count(count, on_shortage=on_shortage, if_version=if_version, **options),
+            calls.apply_count(count, on_shortage=on_shortage, if_version=if_version, **given),
             timeout,
         )
 
-    async def discard_count(self, count: int | Count, **options: Unpack[CommandOptions]) -> Receipt:
+    async def discard_count(
+        self,
+        count: int | Count,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Receipt:
         """End a stocktake without changing the stock.
 
         Args:
             count: The stocktake or its id.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        timeout = options.pop("timeout", None)
-        return await calls.send(self._backend, calls.discard_count(count, **options), timeout)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return await calls.send(self._backend, calls.discard_count(count, **given), timeout)
 
-    async def execute(self, ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Receipt:
+    async def execute(
+        self,
+        ops: Iterable[Call[Any]],
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Receipt:
         """Apply several operations in order, as one atomic command.
 
         Args:
             ops: Calls built with the functions in `distinv.calls`. They must not have their own
                 idempotency keys.
-            **options: See `CommandOptions`. `reason`, `reference`, `note`, `occurred_at` and `late` are
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`. `reason`, `reference`, `note`, `occurred_at` and `late` are
                 defaults for operations that do not set them.
 
         Returns:
@@ -867,8 +1398,20 @@ class AsyncMethods:
             DistinvError: An operation was rejected, so none was applied. This is the error of the first
                 rejected operation, whose index is in `error.operation`.
         """
-        timeout = options.pop("timeout", None)
-        return await calls.send(self._backend, calls.execute(ops, **options), timeout)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return await calls.send(self._backend, calls.execute(ops, **given), timeout)
 
     async def level(
         self,
@@ -876,7 +1419,10 @@ class AsyncMethods:
         location: str = MAIN,
         *,
         at: int | datetime | None = None,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Level:
         """Get the stock of one SKU at one location.
 
@@ -885,7 +1431,7 @@ class AsyncMethods:
             location: Name of the location.
             at: Read the stock as it was right after the command with this seq, or at this
                 timezone-aware time. The time refers to booking, not to `occurred_at`.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             The level. Its quantities are 0 if the item was never stocked at this location.
@@ -896,19 +1442,30 @@ class AsyncMethods:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        return await self._backend.query_fully(
-            query_builders.level(sku, location, at=at, **options)
-        )
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.level(sku, location, at=at, **given))
 
     async def levels(
-        self, keys: Iterable[str | tuple[str, str]], **options: Unpack[ReadOptions]
+        self,
+        keys: Iterable[str | tuple[str, str]],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> tuple[Level, ...]:
         """Get several stock levels from one consistent snapshot.
 
         Args:
             keys: The levels to read. Each key is a `(sku, location)` pair, or a SKU for the location
                 "main".
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             The levels, in the order of `keys`.
@@ -917,7 +1474,14 @@ class AsyncMethods:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        return await self._backend.query_fully(query_builders.levels(keys, **options))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.levels(keys, **given))
 
     async def available(
         self,
@@ -926,7 +1490,10 @@ class AsyncMethods:
         location: str | None = None,
         locations: Sequence[str] | None = None,
         keep: int = 0,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> int:
         """Get the number of units of an item that can be sold.
 
@@ -937,31 +1504,61 @@ class AsyncMethods:
             location: Count only this location.
             locations: Count only these locations. Cannot be combined with `location`.
             keep: Number of available units to leave at each location, as a safety stock.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
             UnknownLocation: A location does not exist.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_fully(
             query_builders.available(
-                sku, location=location, locations=locations, keep=keep, **options
+                sku, location=location, locations=locations, keep=keep, **given
             )
         )
 
-    async def get_item(self, sku: str, **options: Unpack[ReadOptions]) -> Item:
+    async def get_item(
+        self,
+        sku: str,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Item:
         """Get an item from the catalog.
 
         Args:
             sku: SKU of the item.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        return await self._backend.query_fully(query_builders.get_item(sku, **options))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.get_item(sku, **given))
 
-    async def find_items(self, code: str, **options: Unpack[ReadOptions]) -> list[Item]:
+    async def find_items(
+        self,
+        code: str,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> list[Item]:
         """Find the items that have a barcode.
 
         The search covers each item's `barcodes`, and its attributes "barcode", "ean", "gtin" and "upc".
@@ -970,19 +1567,30 @@ class AsyncMethods:
 
         Args:
             code: The barcode, as a string.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             Up to 1,000 items, sorted by SKU. Several items may share a barcode.
         """
-        return await self._backend.query_fully(query_builders.find_items(code, **options))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.find_items(code, **given))
 
     async def list_items(
         self,
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Item]:
         """List the items in the catalog, sorted by SKU.
 
@@ -992,14 +1600,28 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of items in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
-            lambda after: query_builders.list_items(prefix, after, limit, **options),
-            cursor_of(after),
+            lambda after: query_builders.list_items(prefix, after, limit, **given), cursor_of(after)
         )
 
-    def iter_items(self, prefix: str = "", **options: Unpack[ReadOptions]) -> AsyncIterator[Item]:
+    def iter_items(
+        self,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> AsyncIterator[Item]:
         """List the items in the catalog, sorted by SKU.
 
         This iterates over all pages of `list_items`, and the options apply to each page. The loop
@@ -1007,21 +1629,42 @@ class AsyncMethods:
 
         Args:
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
             self._backend,
-            lambda after, limit: query_builders.list_items(prefix, after, limit, **options),
+            lambda after, limit: query_builders.list_items(prefix, after, limit, **given),
         )
 
-    async def list_locations(self, **options: Unpack[ReadOptions]) -> tuple[Location, ...]:
+    async def list_locations(
+        self,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> tuple[Location, ...]:
         """List all locations, sorted by name.
 
         Args:
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        return await self._backend.query_fully(query_builders.list_locations(**options))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.list_locations(**given))
 
     async def list_levels(
         self,
@@ -1032,7 +1675,10 @@ class AsyncMethods:
         limit: int = 100,
         *,
         at: int | datetime | None = None,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Level]:
         """List stock levels, sorted by SKU and location.
 
@@ -1050,16 +1696,23 @@ class AsyncMethods:
             at: Read the stock as it was right after the command with this seq, or at this
                 timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
                 this must be a time.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownLocation: The location does not exist.
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
             lambda after: query_builders.list_levels(
-                prefix, location, below, after, limit, at=at, **options
+                prefix, location, below, after, limit, at=at, **given
             ),
             cursor_of(after),
         )
@@ -1071,7 +1724,10 @@ class AsyncMethods:
         below: int | None = None,
         *,
         at: int | datetime | None = None,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AsyncIterator[Level]:
         """List stock levels, sorted by SKU and location.
 
@@ -1088,18 +1744,25 @@ class AsyncMethods:
             at: Read the stock as it was right after the command with this seq, or at this
                 timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
                 this must be a time.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownLocation: The location does not exist.
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
             self._backend,
             lambda after, limit: query_builders.list_levels(
-                prefix, location, below, after, limit, at=at, **options
+                prefix, location, below, after, limit, at=at, **given
             ),
         )
 
@@ -1114,7 +1777,10 @@ class AsyncMethods:
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[LedgerEntry]:
         """List ledger entries in the order in which they were applied.
 
@@ -1129,12 +1795,19 @@ class AsyncMethods:
             after: Start after this cursor, which is the previous page's `next` or a seq.
             limit: Maximum number of entries in the page, up to 1,000.
             newest_first: List the entries in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
             lambda after: query_builders.ledger(
                 sku=sku,
@@ -1145,7 +1818,7 @@ class AsyncMethods:
                 after=after,
                 limit=limit,
                 newest_first=newest_first,
-                **options,
+                **given,
             ),
             cursor_of(after),
         )
@@ -1159,7 +1832,10 @@ class AsyncMethods:
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AsyncIterator[LedgerEntry]:
         """List ledger entries in the order in which they were applied.
 
@@ -1173,13 +1849,20 @@ class AsyncMethods:
             since: List only entries from this seq or timezone-aware time onward.
             until: List only entries up to and including this seq or timezone-aware time.
             newest_first: List the entries in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
             self._backend,
             lambda after, limit: query_builders.ledger(
@@ -1191,37 +1874,62 @@ class AsyncMethods:
                 after=after,
                 limit=limit,
                 newest_first=newest_first,
-                **options,
+                **given,
             ),
         )
 
-    async def digest(self, **options: Unpack[ReadOptions]) -> Digest:
+    async def digest(
+        self,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Digest:
         """Get a fingerprint of all stock, for comparing inventories.
 
         Args:
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             The digest. Two inventories have the same digest if each SKU has the same total on hand in
             both.
         """
-        return await self._backend.query_fully(query_builders.digest(**options))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.digest(**given))
 
     async def get_reservation(
-        self, reservation: int | Reservation, **options: Unpack[ReadOptions]
+        self,
+        reservation: int | Reservation,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Get a reservation, whether it is open or has ended.
 
         Args:
             reservation: The reservation or its id.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownReservation: The reservation does not exist.
         """
-        return await self._backend.query_fully(
-            query_builders.get_reservation(reservation, **options)
-        )
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.get_reservation(reservation, **given))
 
     async def list_reservations(
         self,
@@ -1232,7 +1940,10 @@ class AsyncMethods:
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Reservation]:
         """List reservations in order of creation, including those that have ended.
 
@@ -1245,8 +1956,15 @@ class AsyncMethods:
             after: Start after this cursor, which is the previous page's `next`.
             limit: Maximum number of reservations in the page, up to 1,000.
             newest_first: List the reservations in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
             lambda after: query_builders.list_reservations(
                 state,
@@ -1255,7 +1973,7 @@ class AsyncMethods:
                 after=after,
                 limit=limit,
                 newest_first=newest_first,
-                **options,
+                **given,
             ),
             cursor_of(after),
         )
@@ -1267,7 +1985,10 @@ class AsyncMethods:
         sku: str | None = None,
         reference: str | UUID | None = None,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AsyncIterator[Reservation]:
         """List reservations in order of creation, including those that have ended.
 
@@ -1279,9 +2000,16 @@ class AsyncMethods:
             sku: List only reservations that include this SKU.
             reference: List only reservations with this reference.
             newest_first: List the reservations in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
             self._backend,
             lambda after, limit: query_builders.list_reservations(
@@ -1291,24 +2019,46 @@ class AsyncMethods:
                 after=after,
                 limit=limit,
                 newest_first=newest_first,
-                **options,
+                **given,
             ),
         )
 
-    async def get_count(self, count: int | Count, **options: Unpack[ReadOptions]) -> Count:
+    async def get_count(
+        self,
+        count: int | Count,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Count:
         """Get a stocktake with all its lines.
 
         Args:
             count: The stocktake or its id.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        return await self._backend.query_fully(query_builders.get_count(count, **options))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.get_count(count, **given))
 
     async def list_counts(
-        self, after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
+        self,
+        after: Cursor | None = None,
+        limit: int = 100,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Count]:
         """List stocktakes in the order in which they were opened, without their lines.
 
@@ -1317,24 +2067,45 @@ class AsyncMethods:
         Args:
             after: Start after this cursor, which is the previous page's `next`.
             limit: Maximum number of stocktakes in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
-            lambda after: query_builders.list_counts(after, limit, **options), cursor_of(after)
+            lambda after: query_builders.list_counts(after, limit, **given), cursor_of(after)
         )
 
-    def iter_counts(self, **options: Unpack[ReadOptions]) -> AsyncIterator[Count]:
+    def iter_counts(
+        self,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> AsyncIterator[Count]:
         """List stocktakes in the order in which they were opened, without their lines.
 
         This iterates over all pages of `list_counts`, and the options apply to each page. The loop
         may change the inventory; see "Pagination" in the manual.
 
         Args:
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
-            self._backend, lambda after, limit: query_builders.list_counts(after, limit, **options)
+            self._backend, lambda after, limit: query_builders.list_counts(after, limit, **given)
         )
 
     async def list_uncounted(
@@ -1343,7 +2114,11 @@ class AsyncMethods:
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Level]:
         """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
 
@@ -1354,18 +2129,32 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of levels in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
-            lambda after: query_builders.list_uncounted(count, prefix, after, limit, **options),
+            lambda after: query_builders.list_uncounted(count, prefix, after, limit, **given),
             cursor_of(after),
         )
 
     def iter_uncounted(
-        self, count: int | Count, prefix: str = "", **options: Unpack[ReadOptions]
+        self,
+        count: int | Count,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AsyncIterator[Level]:
         """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
 
@@ -1375,16 +2164,23 @@ class AsyncMethods:
         Args:
             count: The stocktake or its id.
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
             self._backend,
             lambda after, limit: query_builders.list_uncounted(
-                count, prefix, after, limit, **options
+                count, prefix, after, limit, **given
             ),
         )
 
@@ -1393,7 +2189,11 @@ class AsyncMethods:
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[LowStock]:
         """List the items that are at or below their reorder point, sorted by SKU.
 
@@ -1403,15 +2203,28 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of items in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
-            lambda after: query_builders.list_low_stock(prefix, after, limit, **options),
+            lambda after: query_builders.list_low_stock(prefix, after, limit, **given),
             cursor_of(after),
         )
 
     def iter_low_stock(
-        self, prefix: str = "", **options: Unpack[ReadOptions]
+        self,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AsyncIterator[LowStock]:
         """List the items that are at or below their reorder point, sorted by SKU.
 
@@ -1420,12 +2233,19 @@ class AsyncMethods:
 
         Args:
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
             self._backend,
-            lambda after, limit: query_builders.list_low_stock(prefix, after, limit, **options),
+            lambda after, limit: query_builders.list_low_stock(prefix, after, limit, **given),
         )
 
     async def list_reorder_points(
@@ -1433,7 +2253,11 @@ class AsyncMethods:
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[LowStock]:
         """List all items that have a reorder point, whether or not they are low, sorted by SKU.
 
@@ -1443,15 +2267,28 @@ class AsyncMethods:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of items in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return await self._backend.query_page(
-            lambda after: query_builders.list_reorder_points(prefix, after, limit, **options),
+            lambda after: query_builders.list_reorder_points(prefix, after, limit, **given),
             cursor_of(after),
         )
 
     def iter_reorder_points(
-        self, prefix: str = "", **options: Unpack[ReadOptions]
+        self,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AsyncIterator[LowStock]:
         """List all items that have a reorder point, whether or not they are low, sorted by SKU.
 
@@ -1460,27 +2297,47 @@ class AsyncMethods:
 
         Args:
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return paging.rows(
             self._backend,
-            lambda after, limit: query_builders.list_reorder_points(
-                prefix, after, limit, **options
-            ),
+            lambda after, limit: query_builders.list_reorder_points(prefix, after, limit, **given),
         )
 
-    async def get_reorder_point(self, sku: str, **options: Unpack[ReadOptions]) -> int | None:
+    async def get_reorder_point(
+        self,
+        sku: str,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> int | None:
         """Get the reorder point of an item, or None if it has none.
 
         Args:
             sku: SKU of the item.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        return await self._backend.query_fully(query_builders.get_reorder_point(sku, **options))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return await self._backend.query_fully(query_builders.get_reorder_point(sku, **given))
 
     def hold(
         self,
@@ -1491,7 +2348,14 @@ class AsyncMethods:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AbstractAsyncContextManager[Reservation]:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
@@ -1507,7 +2371,7 @@ class AsyncMethods:
             locations: Locations to choose from instead of `location`, as for `reserve`.
             split: Whether the order may be taken from several of the `locations`.
             keep: Number of available units to leave at each level.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Yields:
             The reservation.
@@ -1517,6 +2381,21 @@ class AsyncMethods:
             ReservationClosed: The idempotency key was already used for a reservation that has since
                 ended.
         """
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        if timeout is not None:
+            given["timeout"] = timeout
         return holding.hold(
             self,
             lines,
@@ -1525,5 +2404,5 @@ class AsyncMethods:
             locations=locations,
             split=split,
             keep=keep,
-            **options,
+            **given,
         )

@@ -9,17 +9,18 @@ from contextlib import (
     AbstractContextManager,
 )
 from datetime import datetime, timedelta
-from typing import Any, Literal, Unpack
+from typing import Any, Literal, Unpack, cast
 from uuid import UUID
 
 from distinv.api import calls, holding, paging, query_builders
+from distinv.api.arguments import (
+    NoOptions,
+)
 from distinv.api.backend import Backend
 from distinv.api.blocking import iterate_now, run_now
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
-from distinv.api.calls import CommandOptions
 from distinv.api.cursors import cursor_of
 from distinv.api.methods import AsyncInventory
-from distinv.api.query_builders import ReadOptions
 from distinv.api.values import (
     RejectionError,
 )
@@ -41,6 +42,7 @@ from distinv.model import (
     LowStock,
     Page,
     Progress,
+    Read,
     Receipt,
     Reservation,
     ReservationState,
@@ -63,7 +65,14 @@ class BlockingInventory:
         barcodes: Sequence[str] | None = None,
         discontinued: bool | None = None,
         if_version: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Item:
         """Create an item, or update the given fields of an existing item.
 
@@ -80,7 +89,7 @@ class BlockingInventory:
             discontinued: Whether the item can no longer be received or backordered.
             if_version: Apply the command only if the item has this version. Pass 0 to require that the
                 item does not exist yet.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The item after the change.
@@ -90,7 +99,19 @@ class BlockingInventory:
             ItemNotEmpty: The unit or scale would change while the item has stock or backorders.
             Rejected: The unit would change while the item has a reorder point.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
@@ -103,36 +124,70 @@ class BlockingInventory:
                     barcodes=barcodes,
                     discontinued=discontinued,
                     if_version=if_version,
-                    **options,
+                    **given,
                 ),
                 timeout,
             )
         )
 
     def delete_item(
-        self, sku: str, *, if_version: int | None = None, **options: Unpack[CommandOptions]
+        self,
+        sku: str,
+        *,
+        if_version: int | None = None,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Delete an item that has no stock and no backorders, along with its reorder point.
 
         Args:
             sku: SKU of the item.
             if_version: Apply the command only if the item has this version.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
             ItemNotEmpty: The item still has stock or backorders.
             StaleVersion: The item's version differs from `if_version`.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
-                self._backend, calls.delete_item(sku, if_version=if_version, **options), timeout
+                self._backend, calls.delete_item(sku, if_version=if_version, **given), timeout
             )
         )
 
     def set_reorder_point(
-        self, sku: str, reorder_point: int | None, **options: Unpack[CommandOptions]
+        self,
+        sku: str,
+        reorder_point: int | None,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Set or remove the reorder point of an item.
 
@@ -143,20 +198,41 @@ class BlockingInventory:
         Args:
             sku: SKU of the item.
             reorder_point: The reorder point, or None to remove it.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(
-                self._backend, calls.set_reorder_point(sku, reorder_point, **options), timeout
-            )
+            calls.send(self._backend, calls.set_reorder_point(sku, reorder_point, **given), timeout)
         )
 
     def set_thresholds(
-        self, sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
+        self,
+        sku: str,
+        *,
+        reorder_point: int | None,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Set or remove the reorder point of an item.
 
@@ -165,22 +241,45 @@ class BlockingInventory:
         Args:
             sku: SKU of the item.
             reorder_point: The reorder point, or None to remove it.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
-                calls.set_thresholds(sku, reorder_point=reorder_point, **options),
+                calls.set_thresholds(sku, reorder_point=reorder_point, **given),
                 timeout,
             )
         )
 
     def put_location(
-        self, name: str, *, sellable: bool | None = IMPLICIT_TRUE, **options: Unpack[CommandOptions]
+        self,
+        name: str,
+        *,
+        sellable: bool | None = IMPLICIT_TRUE,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Location:
         """Create a location, or change whether stock can be sold from it.
 
@@ -189,7 +288,7 @@ class BlockingInventory:
             sellable: Whether stock can be shipped or reserved there. With None, a new location is
                 sellable and an existing one is left unchanged. If you omit this argument and that makes
                 an existing location sellable, a `LocationReopenedWarning` is issued.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The location after the change.
@@ -197,27 +296,61 @@ class BlockingInventory:
         Raises:
             InvalidLocation: The name is invalid, or there are already `Limits.locations_max` locations.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(
-                self._backend, calls.put_location(name, sellable=sellable, **options), timeout
-            )
+            calls.send(self._backend, calls.put_location(name, sellable=sellable, **given), timeout)
         )
 
-    def delete_location(self, name: str, **options: Unpack[CommandOptions]) -> Receipt:
+    def delete_location(
+        self,
+        name: str,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Receipt:
         """Delete a location that has no stock and no backorders.
 
         Args:
             name: Name of the location.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownLocation: The location does not exist.
             ItemNotEmpty: The location still has stock or backorders.
             InvalidLocation: The location is "main", which cannot be deleted.
         """
-        timeout = options.pop("timeout", None)
-        return run_now(calls.send(self._backend, calls.delete_location(name, **options), timeout))
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return run_now(calls.send(self._backend, calls.delete_location(name, **given), timeout))
 
     def reserve(
         self,
@@ -229,7 +362,14 @@ class BlockingInventory:
         split: bool = True,
         keep: int = 0,
         commit: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Reserve units for a limited time, for all lines or none.
 
@@ -246,7 +386,7 @@ class BlockingInventory:
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
             commit: Commit the reservation at once, so that it never expires.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The new reservation. If the idempotency key was already used, the original reservation is
@@ -259,7 +399,19 @@ class BlockingInventory:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
@@ -271,7 +423,7 @@ class BlockingInventory:
                     split=split,
                     keep=keep,
                     commit=commit,
-                    **options,
+                    **given,
                 ),
                 timeout,
             )
@@ -283,7 +435,14 @@ class BlockingInventory:
         *,
         location: str = MAIN,
         at_most: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Order units that need not be in stock yet.
 
@@ -297,7 +456,7 @@ class BlockingInventory:
             location: Location for lines that do not specify one.
             at_most: Maximum number of units that may wait for each level, including those of other
                 orders. The cap also applies when this order is amended.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The new reservation.
@@ -310,11 +469,23 @@ class BlockingInventory:
             InvalidLocation: A location is not sellable.
             Rejected: The open reservations would exceed `Limits.reservations_max` lines.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
-                calls.backorder(lines, location=location, at_most=at_most, **options),
+                calls.backorder(lines, location=location, at_most=at_most, **given),
                 timeout,
             )
         )
@@ -326,7 +497,14 @@ class BlockingInventory:
         *,
         location: str | None = None,
         if_version: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Replace the open lines of a reservation.
 
@@ -338,7 +516,7 @@ class BlockingInventory:
             location: Location for lines that do not specify one. By default, a SKU stays where it is
                 reserved, and a new SKU comes from the location of the reservation's first open line.
             if_version: Apply the command only if the reservation has this version.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation.
@@ -354,13 +532,23 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: An increase is at a location that is not sellable.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
-                calls.amend(
-                    reservation, lines, location=location, if_version=if_version, **options
-                ),
+                calls.amend(reservation, lines, location=location, if_version=if_version, **given),
                 timeout,
             )
         )
@@ -370,7 +558,14 @@ class BlockingInventory:
         reservation: int | Reservation,
         *,
         ttl: float | timedelta = 900.0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Postpone the expiry of a held reservation.
 
@@ -379,7 +574,7 @@ class BlockingInventory:
         Args:
             reservation: The reservation or its id.
             ttl: Minimum number of seconds from now until the reservation expires.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation.
@@ -389,13 +584,35 @@ class BlockingInventory:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(self._backend, calls.extend(reservation, ttl=ttl, **options), timeout)
+            calls.send(self._backend, calls.extend(reservation, ttl=ttl, **given), timeout)
         )
 
     def commit(
-        self, reservation: int | Reservation, **options: Unpack[CommandOptions]
+        self,
+        reservation: int | Reservation,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Commit a reservation, so that it no longer expires.
 
@@ -404,7 +621,7 @@ class BlockingInventory:
 
         Args:
             reservation: The reservation or its id.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The committed reservation.
@@ -415,8 +632,20 @@ class BlockingInventory:
             ReservationClosed: The reservation was fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
-        return run_now(calls.send(self._backend, calls.commit(reservation, **options), timeout))
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return run_now(calls.send(self._backend, calls.commit(reservation, **given), timeout))
 
     def release(
         self,
@@ -424,7 +653,14 @@ class BlockingInventory:
         lines: Lines | None = None,
         *,
         if_held: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Release a reservation or a part of it, making the units available again.
 
@@ -435,7 +671,7 @@ class BlockingInventory:
             lines: Quantities to release, or None for all that are open. Releasing the last open unit
                 ends the reservation.
             if_held: Raise `Rejected` unless the reservation is still held. Not allowed with `lines`.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation.
@@ -445,12 +681,22 @@ class BlockingInventory:
             ReservationClosed: The reservation was fulfilled, or has ended and `lines` are given.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
-                self._backend,
-                calls.release(reservation, lines, if_held=if_held, **options),
-                timeout,
+                self._backend, calls.release(reservation, lines, if_held=if_held, **given), timeout
             )
         )
 
@@ -458,7 +704,15 @@ class BlockingInventory:
         self,
         reservation: int | Reservation,
         lines: Lines | None = None,
-        **options: Unpack[CommandOptions],
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Ship the open units of a reservation, or a part of them.
 
@@ -468,7 +722,7 @@ class BlockingInventory:
             reservation: The reservation or its id.
             lines: Quantities to ship, or None for all that are open. Shipping the last open unit ends
                 the reservation.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The updated reservation. Its `version` is the seq of this shipment, for `reverse`.
@@ -480,13 +734,36 @@ class BlockingInventory:
             ReservationClosed: The reservation was already fulfilled or released.
             UnknownReservation: The reservation does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(self._backend, calls.fulfill(reservation, lines, **options), timeout)
+            calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
         )
 
     def receive(
-        self, lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]
+        self,
+        lines: Lines,
+        *,
+        location: str = MAIN,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Add incoming units to the stock.
 
@@ -494,7 +771,7 @@ class BlockingInventory:
             lines: Quantities to add, as a mapping from SKU to quantity, a `Line`, or a sequence of
                 lines.
             location: Location for lines that do not specify one.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -504,9 +781,21 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             ItemDiscontinued: An item is discontinued.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(self._backend, calls.receive(lines, location=location, **options), timeout)
+            calls.send(self._backend, calls.receive(lines, location=location, **given), timeout)
         )
 
     def ship(
@@ -517,7 +806,14 @@ class BlockingInventory:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Remove outgoing units from the stock, for all lines or none.
 
@@ -529,7 +825,7 @@ class BlockingInventory:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -540,12 +836,24 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
                 calls.ship(
-                    lines, location=location, locations=locations, split=split, keep=keep, **options
+                    lines, location=location, locations=locations, split=split, keep=keep, **given
                 ),
                 timeout,
             )
@@ -559,7 +867,14 @@ class BlockingInventory:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Record a sale, removing the sold units from the stock for all lines or none.
 
@@ -572,7 +887,7 @@ class BlockingInventory:
                 one that has the whole order is used. Those that are not sellable are skipped.
             split: If no location has the whole order, take each line from `locations` in order.
             keep: Number of available units to leave at each level, as a safety stock.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -583,12 +898,24 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: A location is not sellable.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
                 calls.purchase(
-                    lines, location=location, locations=locations, split=split, keep=keep, **options
+                    lines, location=location, locations=locations, split=split, keep=keep, **given
                 ),
                 timeout,
             )
@@ -600,7 +927,14 @@ class BlockingInventory:
         delta: int | None = None,
         *,
         location: str = MAIN,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Correct the stock by positive or negative quantities.
 
@@ -609,7 +943,7 @@ class BlockingInventory:
                 Alternatively, a single SKU.
             delta: The change, if `lines` is a single SKU.
             location: Location for lines that do not specify one.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -620,10 +954,22 @@ class BlockingInventory:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
-                self._backend, calls.adjust(lines, delta, location=location, **options), timeout
+                self._backend, calls.adjust(lines, delta, location=location, **given), timeout
             )
         )
 
@@ -636,7 +982,14 @@ class BlockingInventory:
         if_version: int | None = None,
         if_on_hand: int | None = None,
         force: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Set the quantity on hand of one SKU at one location.
 
@@ -653,7 +1006,7 @@ class BlockingInventory:
             if_version: Apply the command only if the level has this version.
             if_on_hand: Apply the command only if this quantity is on hand.
             force: Apply the command without a precondition.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new level.
@@ -664,7 +1017,19 @@ class BlockingInventory:
             UnknownItem: The item does not exist.
             UnknownLocation: The location does not exist.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
@@ -675,14 +1040,26 @@ class BlockingInventory:
                     if_version=if_version,
                     if_on_hand=if_on_hand,
                     force=force,
-                    **options,
+                    **given,
                 ),
                 timeout,
             )
         )
 
     def transfer(
-        self, lines: Lines, source: str, destination: str, **options: Unpack[CommandOptions]
+        self,
+        lines: Lines,
+        source: str,
+        destination: str,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Move stock from one location to another.
 
@@ -693,7 +1070,7 @@ class BlockingInventory:
                 lines. The lines must not specify a location.
             source: Location to take the units from.
             destination: Location to move the units to.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels at both locations.
@@ -704,11 +1081,21 @@ class BlockingInventory:
             UnknownLocation: A location does not exist.
             InvalidLocation: The source and destination are the same, or a line has a location.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(
-                self._backend, calls.transfer(lines, source, destination, **options), timeout
-            )
+            calls.send(self._backend, calls.transfer(lines, source, destination, **given), timeout)
         )
 
     def reverse(
@@ -718,7 +1105,14 @@ class BlockingInventory:
         *,
         location: str | None = None,
         restock: bool = True,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Take back goods from a sale, or undo the stock movements of a mistaken command.
 
@@ -736,7 +1130,7 @@ class BlockingInventory:
             location: Location that receives the goods of a sale, such as a quarantine. By default, they
                 return to the locations that they left.
             restock: Pass False to record the return of a sale without adding the goods to the stock.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels.
@@ -751,23 +1145,47 @@ class BlockingInventory:
             InsufficientStock: The units that the command added are no longer available.
             StaleVersion: The unit or scale of one of its items has changed since.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
-                calls.reverse(seq, lines, location=location, restock=restock, **options),
+                calls.reverse(seq, lines, location=location, restock=restock, **given),
                 timeout,
             )
         )
 
-    def open_count(self, *, location: str = MAIN, **options: Unpack[CommandOptions]) -> Count:
+    def open_count(
+        self,
+        *,
+        location: str = MAIN,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Count:
         """Start a stocktake of one location.
 
         Sales and other commands can continue during the stocktake.
 
         Args:
             location: Name of the location.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The new stocktake, to pass to `record_count` and `apply_count`.
@@ -776,9 +1194,21 @@ class BlockingInventory:
             UnknownLocation: The location does not exist.
             Rejected: `Limits.counts_max` stocktakes are already open.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(self._backend, calls.open_count(location=location, **options), timeout)
+            calls.send(self._backend, calls.open_count(location=location, **given), timeout)
         )
 
     def record_count(
@@ -787,7 +1217,14 @@ class BlockingInventory:
         lines: Lines,
         *,
         add: bool = False,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> tuple[CountLine, ...]:
         """Record counted quantities in an open stocktake.
 
@@ -802,7 +1239,7 @@ class BlockingInventory:
             lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
                 sequence of lines. The lines must not specify a location.
             add: Add to the quantities recorded so far, for a SKU that is on several shelves.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             The lines that this command recorded, with their expected quantities and variances.
@@ -814,29 +1251,64 @@ class BlockingInventory:
             Rejected: `add` is set, and a line has been superseded.
             TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(self._backend, calls.record_count(count, lines, add=add, **options), timeout)
+            calls.send(self._backend, calls.record_count(count, lines, add=add, **given), timeout)
         )
 
     def remove_from_count(
-        self, count: int | Count, skus: Sequence[str], **options: Unpack[CommandOptions]
+        self,
+        count: int | Count,
+        skus: Sequence[str],
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Remove lines from an open stocktake, so that applying it leaves their SKUs unchanged.
 
         Args:
             count: The stocktake or its id.
             skus: SKUs of the lines.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             NotFound: The stocktake has no line for one of the SKUs.
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
-            calls.send(self._backend, calls.remove_from_count(count, skus, **options), timeout)
+            calls.send(self._backend, calls.remove_from_count(count, skus, **given), timeout)
         )
 
     def apply_count(
@@ -845,7 +1317,14 @@ class BlockingInventory:
         *,
         on_shortage: Literal["reject", "release_held"] = "reject",
         if_version: int | None = None,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Receipt:
         """Finish a stocktake, and correct the stock by the differences that it found.
 
@@ -860,7 +1339,7 @@ class BlockingInventory:
                 rest are covered.
             if_version: Apply the stocktake only if it has this version. Pass the `version` that
                 `get_count` returned, to apply exactly the lines that you have reviewed.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Returns:
             A receipt with the new levels, any released reservations and any superseded lines.
@@ -876,36 +1355,84 @@ class BlockingInventory:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        timeout = options.pop("timeout", None)
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
         return run_now(
             calls.send(
                 self._backend,
-                calls.apply_count(count, on_shortage=on_shortage, if_version=if_version, **options),
+                calls.apply_count(count, on_shortage=on_shortage, if_version=if_version, **given),
                 timeout,
             )
         )
 
-    def discard_count(self, count: int | Count, **options: Unpack[CommandOptions]) -> Receipt:
+    def discard_count(
+        self,
+        count: int | Count,
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Receipt:
         """End a stocktake without changing the stock.
 
         Args:
             count: The stocktake or its id.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
         """
-        timeout = options.pop("timeout", None)
-        return run_now(calls.send(self._backend, calls.discard_count(count, **options), timeout))
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return run_now(calls.send(self._backend, calls.discard_count(count, **given), timeout))
 
-    def execute(self, ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Receipt:
+    def execute(
+        self,
+        ops: Iterable[Call[Any]],
+        *,
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Receipt:
         """Apply several operations in order, as one atomic command.
 
         Args:
             ops: Calls built with the functions in `distinv.calls`. They must not have their own
                 idempotency keys.
-            **options: See `CommandOptions`. `reason`, `reference`, `note`, `occurred_at` and `late` are
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`. `reason`, `reference`, `note`, `occurred_at` and `late` are
                 defaults for operations that do not set them.
 
         Returns:
@@ -915,8 +1442,20 @@ class BlockingInventory:
             DistinvError: An operation was rejected, so none was applied. This is the error of the first
                 rejected operation, whose index is in `error.operation`.
         """
-        timeout = options.pop("timeout", None)
-        return run_now(calls.send(self._backend, calls.execute(ops, **options), timeout))
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        return run_now(calls.send(self._backend, calls.execute(ops, **given), timeout))
 
     def level(
         self,
@@ -924,7 +1463,10 @@ class BlockingInventory:
         location: str = MAIN,
         *,
         at: int | datetime | None = None,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Level:
         """Get the stock of one SKU at one location.
 
@@ -933,7 +1475,7 @@ class BlockingInventory:
             location: Name of the location.
             at: Read the stock as it was right after the command with this seq, or at this
                 timezone-aware time. The time refers to booking, not to `occurred_at`.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             The level. Its quantities are 0 if the item was never stocked at this location.
@@ -944,19 +1486,32 @@ class BlockingInventory:
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
-            self._backend.query_fully(query_builders.level(sku, location, at=at, **options))
+            self._backend.query_fully(query_builders.level(sku, location, at=at, **given))
         )
 
     def levels(
-        self, keys: Iterable[str | tuple[str, str]], **options: Unpack[ReadOptions]
+        self,
+        keys: Iterable[str | tuple[str, str]],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> tuple[Level, ...]:
         """Get several stock levels from one consistent snapshot.
 
         Args:
             keys: The levels to read. Each key is a `(sku, location)` pair, or a SKU for the location
                 "main".
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             The levels, in the order of `keys`.
@@ -965,7 +1520,14 @@ class BlockingInventory:
             UnknownItem: An item does not exist.
             UnknownLocation: A location does not exist.
         """
-        return run_now(self._backend.query_fully(query_builders.levels(keys, **options)))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return run_now(self._backend.query_fully(query_builders.levels(keys, **given)))
 
     def available(
         self,
@@ -974,7 +1536,10 @@ class BlockingInventory:
         location: str | None = None,
         locations: Sequence[str] | None = None,
         keep: int = 0,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> int:
         """Get the number of units of an item that can be sold.
 
@@ -985,33 +1550,63 @@ class BlockingInventory:
             location: Count only this location.
             locations: Count only these locations. Cannot be combined with `location`.
             keep: Number of available units to leave at each location, as a safety stock.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
             UnknownLocation: A location does not exist.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_fully(
                 query_builders.available(
-                    sku, location=location, locations=locations, keep=keep, **options
+                    sku, location=location, locations=locations, keep=keep, **given
                 )
             )
         )
 
-    def get_item(self, sku: str, **options: Unpack[ReadOptions]) -> Item:
+    def get_item(
+        self,
+        sku: str,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Item:
         """Get an item from the catalog.
 
         Args:
             sku: SKU of the item.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        return run_now(self._backend.query_fully(query_builders.get_item(sku, **options)))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return run_now(self._backend.query_fully(query_builders.get_item(sku, **given)))
 
-    def find_items(self, code: str, **options: Unpack[ReadOptions]) -> list[Item]:
+    def find_items(
+        self,
+        code: str,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> list[Item]:
         """Find the items that have a barcode.
 
         The search covers each item's `barcodes`, and its attributes "barcode", "ean", "gtin" and "upc".
@@ -1020,19 +1615,30 @@ class BlockingInventory:
 
         Args:
             code: The barcode, as a string.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             Up to 1,000 items, sorted by SKU. Several items may share a barcode.
         """
-        return run_now(self._backend.query_fully(query_builders.find_items(code, **options)))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return run_now(self._backend.query_fully(query_builders.find_items(code, **given)))
 
     def list_items(
         self,
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Item]:
         """List the items in the catalog, sorted by SKU.
 
@@ -1042,16 +1648,31 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of items in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_items(prefix, after, limit, **options),
+                lambda after: query_builders.list_items(prefix, after, limit, **given),
                 cursor_of(after),
             )
         )
 
-    def iter_items(self, prefix: str = "", **options: Unpack[ReadOptions]) -> Iterator[Item]:
+    def iter_items(
+        self,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Iterator[Item]:
         """List the items in the catalog, sorted by SKU.
 
         This iterates over all pages of `list_items`, and the options apply to each page. The loop
@@ -1059,23 +1680,44 @@ class BlockingInventory:
 
         Args:
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
-                lambda after, limit: query_builders.list_items(prefix, after, limit, **options),
+                lambda after, limit: query_builders.list_items(prefix, after, limit, **given),
             )
         )
 
-    def list_locations(self, **options: Unpack[ReadOptions]) -> tuple[Location, ...]:
+    def list_locations(
+        self,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> tuple[Location, ...]:
         """List all locations, sorted by name.
 
         Args:
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        return run_now(self._backend.query_fully(query_builders.list_locations(**options)))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return run_now(self._backend.query_fully(query_builders.list_locations(**given)))
 
     def list_levels(
         self,
@@ -1086,7 +1728,10 @@ class BlockingInventory:
         limit: int = 100,
         *,
         at: int | datetime | None = None,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Level]:
         """List stock levels, sorted by SKU and location.
 
@@ -1104,17 +1749,24 @@ class BlockingInventory:
             at: Read the stock as it was right after the command with this seq, or at this
                 timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
                 this must be a time.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownLocation: The location does not exist.
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_levels(
-                    prefix, location, below, after, limit, at=at, **options
+                    prefix, location, below, after, limit, at=at, **given
                 ),
                 cursor_of(after),
             )
@@ -1127,7 +1779,10 @@ class BlockingInventory:
         below: int | None = None,
         *,
         at: int | datetime | None = None,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Iterator[Level]:
         """List stock levels, sorted by SKU and location.
 
@@ -1144,19 +1799,26 @@ class BlockingInventory:
             at: Read the stock as it was right after the command with this seq, or at this
                 timezone-aware time. The time refers to booking, not to `occurred_at`. With partitions,
                 this must be a time.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownLocation: The location does not exist.
             InvalidRequest: `at` has been archived, was lost in a restore, or is a seq that does not
                 exist yet.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
                 lambda after, limit: query_builders.list_levels(
-                    prefix, location, below, after, limit, at=at, **options
+                    prefix, location, below, after, limit, at=at, **given
                 ),
             )
         )
@@ -1172,7 +1834,10 @@ class BlockingInventory:
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[LedgerEntry]:
         """List ledger entries in the order in which they were applied.
 
@@ -1187,12 +1852,19 @@ class BlockingInventory:
             after: Start after this cursor, which is the previous page's `next` or a seq.
             limit: Maximum number of entries in the page, up to 1,000.
             newest_first: List the entries in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.ledger(
@@ -1204,7 +1876,7 @@ class BlockingInventory:
                     after=after,
                     limit=limit,
                     newest_first=newest_first,
-                    **options,
+                    **given,
                 ),
                 cursor_of(after),
             )
@@ -1219,7 +1891,10 @@ class BlockingInventory:
         since: int | datetime | None = None,
         until: int | datetime | None = None,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Iterator[LedgerEntry]:
         """List ledger entries in the order in which they were applied.
 
@@ -1233,13 +1908,20 @@ class BlockingInventory:
             since: List only entries from this seq or timezone-aware time onward.
             until: List only entries up to and including this seq or timezone-aware time.
             newest_first: List the entries in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             InvalidRequest: The range starts or ends in history that was lost in a restore or has been
                 archived, or `until` is a seq that does not exist yet.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
@@ -1252,37 +1934,64 @@ class BlockingInventory:
                     after=after,
                     limit=limit,
                     newest_first=newest_first,
-                    **options,
+                    **given,
                 ),
             )
         )
 
-    def digest(self, **options: Unpack[ReadOptions]) -> Digest:
+    def digest(
+        self,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Digest:
         """Get a fingerprint of all stock, for comparing inventories.
 
         Args:
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Returns:
             The digest. Two inventories have the same digest if each SKU has the same total on hand in
             both.
         """
-        return run_now(self._backend.query_fully(query_builders.digest(**options)))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return run_now(self._backend.query_fully(query_builders.digest(**given)))
 
     def get_reservation(
-        self, reservation: int | Reservation, **options: Unpack[ReadOptions]
+        self,
+        reservation: int | Reservation,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Reservation:
         """Get a reservation, whether it is open or has ended.
 
         Args:
             reservation: The reservation or its id.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownReservation: The reservation does not exist.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
-            self._backend.query_fully(query_builders.get_reservation(reservation, **options))
+            self._backend.query_fully(query_builders.get_reservation(reservation, **given))
         )
 
     def list_reservations(
@@ -1294,7 +2003,10 @@ class BlockingInventory:
         after: Cursor | None = None,
         limit: int = 100,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Reservation]:
         """List reservations in order of creation, including those that have ended.
 
@@ -1307,8 +2019,15 @@ class BlockingInventory:
             after: Start after this cursor, which is the previous page's `next`.
             limit: Maximum number of reservations in the page, up to 1,000.
             newest_first: List the reservations in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
                 lambda after: query_builders.list_reservations(
@@ -1318,7 +2037,7 @@ class BlockingInventory:
                     after=after,
                     limit=limit,
                     newest_first=newest_first,
-                    **options,
+                    **given,
                 ),
                 cursor_of(after),
             )
@@ -1331,7 +2050,10 @@ class BlockingInventory:
         sku: str | None = None,
         reference: str | UUID | None = None,
         newest_first: bool = False,
-        **options: Unpack[ReadOptions],
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Iterator[Reservation]:
         """List reservations in order of creation, including those that have ended.
 
@@ -1343,9 +2065,16 @@ class BlockingInventory:
             sku: List only reservations that include this SKU.
             reference: List only reservations with this reference.
             newest_first: List the reservations in reverse order.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
@@ -1356,25 +2085,47 @@ class BlockingInventory:
                     after=after,
                     limit=limit,
                     newest_first=newest_first,
-                    **options,
+                    **given,
                 ),
             )
         )
 
-    def get_count(self, count: int | Count, **options: Unpack[ReadOptions]) -> Count:
+    def get_count(
+        self,
+        count: int | Count,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Count:
         """Get a stocktake with all its lines.
 
         Args:
             count: The stocktake or its id.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        return run_now(self._backend.query_fully(query_builders.get_count(count, **options)))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return run_now(self._backend.query_fully(query_builders.get_count(count, **given)))
 
     def list_counts(
-        self, after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
+        self,
+        after: Cursor | None = None,
+        limit: int = 100,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Count]:
         """List stocktakes in the order in which they were opened, without their lines.
 
@@ -1383,28 +2134,49 @@ class BlockingInventory:
         Args:
             after: Start after this cursor, which is the previous page's `next`.
             limit: Maximum number of stocktakes in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_counts(after, limit, **options), cursor_of(after)
+                lambda after: query_builders.list_counts(after, limit, **given), cursor_of(after)
             )
         )
 
-    def iter_counts(self, **options: Unpack[ReadOptions]) -> Iterator[Count]:
+    def iter_counts(
+        self,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> Iterator[Count]:
         """List stocktakes in the order in which they were opened, without their lines.
 
         This iterates over all pages of `list_counts`, and the options apply to each page. The loop
         may change the inventory; see "Pagination" in the manual.
 
         Args:
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
-                lambda after, limit: query_builders.list_counts(after, limit, **options),
+                lambda after, limit: query_builders.list_counts(after, limit, **given),
             )
         )
 
@@ -1414,7 +2186,11 @@ class BlockingInventory:
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[Level]:
         """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
 
@@ -1425,20 +2201,34 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of levels in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_uncounted(count, prefix, after, limit, **options),
+                lambda after: query_builders.list_uncounted(count, prefix, after, limit, **given),
                 cursor_of(after),
             )
         )
 
     def iter_uncounted(
-        self, count: int | Count, prefix: str = "", **options: Unpack[ReadOptions]
+        self,
+        count: int | Count,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Iterator[Level]:
         """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
 
@@ -1448,17 +2238,24 @@ class BlockingInventory:
         Args:
             count: The stocktake or its id.
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownCount: The stocktake does not exist.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
                 lambda after, limit: query_builders.list_uncounted(
-                    count, prefix, after, limit, **options
+                    count, prefix, after, limit, **given
                 ),
             )
         )
@@ -1468,7 +2265,11 @@ class BlockingInventory:
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[LowStock]:
         """List the items that are at or below their reorder point, sorted by SKU.
 
@@ -1478,17 +2279,30 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of items in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_low_stock(prefix, after, limit, **options),
+                lambda after: query_builders.list_low_stock(prefix, after, limit, **given),
                 cursor_of(after),
             )
         )
 
     def iter_low_stock(
-        self, prefix: str = "", **options: Unpack[ReadOptions]
+        self,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Iterator[LowStock]:
         """List the items that are at or below their reorder point, sorted by SKU.
 
@@ -1497,13 +2311,20 @@ class BlockingInventory:
 
         Args:
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
-                lambda after, limit: query_builders.list_low_stock(prefix, after, limit, **options),
+                lambda after, limit: query_builders.list_low_stock(prefix, after, limit, **given),
             )
         )
 
@@ -1512,7 +2333,11 @@ class BlockingInventory:
         prefix: str = "",
         after: Cursor | None = None,
         limit: int = 100,
-        **options: Unpack[ReadOptions],
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Page[LowStock]:
         """List all items that have a reorder point, whether or not they are low, sorted by SKU.
 
@@ -1522,17 +2347,30 @@ class BlockingInventory:
             prefix: List only SKUs that start with this prefix.
             after: Start after this cursor, which is the previous page's `next` or a SKU.
             limit: Maximum number of items in the page, up to 1,000.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
         return run_now(
             self._backend.query_page(
-                lambda after: query_builders.list_reorder_points(prefix, after, limit, **options),
+                lambda after: query_builders.list_reorder_points(prefix, after, limit, **given),
                 cursor_of(after),
             )
         )
 
     def iter_reorder_points(
-        self, prefix: str = "", **options: Unpack[ReadOptions]
+        self,
+        prefix: str = "",
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> Iterator[LowStock]:
         """List all items that have a reorder point, whether or not they are low, sorted by SKU.
 
@@ -1541,29 +2379,51 @@ class BlockingInventory:
 
         Args:
             prefix: List only SKUs that start with this prefix.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
         """
-        query_builders.checked(options)
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        query_builders.checked(given)
         return iterate_now(
             paging.rows(
                 self._backend,
                 lambda after, limit: query_builders.list_reorder_points(
-                    prefix, after, limit, **options
+                    prefix, after, limit, **given
                 ),
             )
         )
 
-    def get_reorder_point(self, sku: str, **options: Unpack[ReadOptions]) -> int | None:
+    def get_reorder_point(
+        self,
+        sku: str,
+        *,
+        read: Read = "linearizable",
+        min_seq: int | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
+    ) -> int | None:
         """Get the reorder point of an item, or None if it has none.
 
         Args:
             sku: SKU of the item.
-            **options: See `ReadOptions`.
+            read, min_seq, timeout: See `ReadOptions`.
 
         Raises:
             UnknownItem: The item does not exist.
         """
-        return run_now(self._backend.query_fully(query_builders.get_reorder_point(sku, **options)))
+        given: Any = options
+        if read != "linearizable":
+            given["read"] = read
+        if min_seq is not None:
+            given["min_seq"] = min_seq
+        if timeout is not None:
+            given["timeout"] = timeout
+        return run_now(self._backend.query_fully(query_builders.get_reorder_point(sku, **given)))
 
     def resolve(
         self, key: str | UUID, *, timeout: float | timedelta | None = None
@@ -1588,7 +2448,7 @@ class BlockingInventory:
             OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
                 the key in flight.
         """
-        return run_now(AsyncInventory.resolve(self, key, timeout=timeout))
+        return run_now(AsyncInventory.resolve(cast(AsyncInventory, self), key, timeout=timeout))
 
     def watch(
         self,
@@ -1621,7 +2481,13 @@ class BlockingInventory:
             InvalidRequest: `after` is malformed or lies in the future, or a kind is unknown.
         """
         return iterate_now(
-            AsyncInventory.watch(self, prefix=prefix, location=location, after=after, kinds=kinds)
+            AsyncInventory.watch(
+                cast(AsyncInventory, self),
+                prefix=prefix,
+                location=location,
+                after=after,
+                kinds=kinds,
+            )
         )
 
     def import_file(
@@ -1707,7 +2573,7 @@ class BlockingInventory:
         """
         return run_now(
             AsyncInventory.import_file(
-                self,
+                cast(AsyncInventory, self),
                 path,
                 kind=kind,
                 format=format,
@@ -1753,7 +2619,9 @@ class BlockingInventory:
             NotFound: The history has no import with this id.
             InvalidRequest: The import was into a stocktake, or the inventory is partitioned.
         """
-        return run_now(AsyncInventory.undo_import(self, import_id, dry_run=dry_run))
+        return run_now(
+            AsyncInventory.undo_import(cast(AsyncInventory, self), import_id, dry_run=dry_run)
+        )
 
     def export(
         self,
@@ -1794,7 +2662,7 @@ class BlockingInventory:
         """
         return run_now(
             AsyncInventory.export(
-                self,
+                cast(AsyncInventory, self),
                 path,
                 what=what,
                 format=format,
@@ -1813,7 +2681,14 @@ class BlockingInventory:
         locations: Sequence[str] | None = None,
         split: bool = True,
         keep: int = 0,
-        **options: Unpack[CommandOptions],
+        reason: str | None = None,
+        reference: str | UUID | None = None,
+        note: str | None = None,
+        occurred_at: datetime | None = None,
+        late: Literal["auto", "apply"] | None = None,
+        idempotency_key: str | UUID | None = None,
+        timeout: float | timedelta | None = None,
+        **options: Unpack[NoOptions],
     ) -> AbstractContextManager[Reservation]:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
@@ -1829,7 +2704,7 @@ class BlockingInventory:
             locations: Locations to choose from instead of `location`, as for `reserve`.
             split: Whether the order may be taken from several of the `locations`.
             keep: Number of available units to leave at each level.
-            **options: See `CommandOptions`.
+            reason, reference, note, occurred_at, late, idempotency_key, timeout: See `CommandOptions`.
 
         Yields:
             The reservation.
@@ -1839,6 +2714,21 @@ class BlockingInventory:
             ReservationClosed: The idempotency key was already used for a reservation that has since
                 ended.
         """
+        given: Any = options
+        if reason is not None:
+            given["reason"] = reason
+        if reference is not None:
+            given["reference"] = reference
+        if note is not None:
+            given["note"] = note
+        if occurred_at is not None:
+            given["occurred_at"] = occurred_at
+        if late is not None:
+            given["late"] = late
+        if idempotency_key is not None:
+            given["idempotency_key"] = idempotency_key
+        if timeout is not None:
+            given["timeout"] = timeout
         return holding.blocking_hold(
             self,
             lines,
@@ -1847,5 +2737,5 @@ class BlockingInventory:
             locations=locations,
             split=split,
             keep=keep,
-            **options,
+            **given,
         )

@@ -11,7 +11,7 @@ tools/generate_methods.py.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 import msgspec
 from attrs import evolve
@@ -108,6 +108,8 @@ __all__ = [
     "transfer",
 ]
 
+T = TypeVar("T")
+
 
 # --- Compound commands ------------------------------------------------------------------------
 
@@ -169,7 +171,7 @@ BUILDERS: dict[str, Callable[..., Call[Any]]] = {
 }
 
 
-async def send(backend: Backend, call: Call[Any], timeout: Timeout) -> Any:
+async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     """Send the command of a method, and return the method's result."""
     if call.sellable_by_default:
         value, accepted = await send_observed(backend, with_outcome(call), timeout)
@@ -189,5 +191,5 @@ async def send(backend: Backend, call: Call[Any], timeout: Timeout) -> Any:
         )
         with reading_replayed_result(call.idempotency_key):
             now: Any = await backend.query(get(value.id, timeout=timeout))
-        return evolve(now, replayed=True)
+        value = evolve(now, replayed=True)
     return value

@@ -31,10 +31,18 @@ PUBLIC = {name for name in dir(AsyncInventory) if not name.startswith("_")}
 ASYNC = distinv.InventoryClient
 CLASSES = {"async": ASYNC, "sync": distinv.sync.InventoryClient, "store": distinv.InventoryStore}
 
-OPTIONS = ("options", inspect.Parameter.VAR_KEYWORD, inspect.Parameter.empty)
+
+def options_of(options: type) -> list[Parameter]:
+    named = [
+        (name, inspect.Parameter.KEYWORD_ONLY, "linearizable" if name == "read" else None)
+        for name in options.__annotations__
+    ]
+    return [*named, ("options", inspect.Parameter.VAR_KEYWORD, inspect.Parameter.empty)]
+
+
 SHARED: dict[str, list[Parameter]] = {
-    "Commands": [OPTIONS],
-    "Queries": [OPTIONS],
+    "Commands": options_of(CommandOptions),
+    "Queries": options_of(ReadOptions),
     "Others": [],
     "Clients": [],
 }
@@ -145,8 +153,10 @@ def test_every_command_builder_is_exported() -> None:
 def test_every_builder_is_exposed_as_a_method(face: type) -> None:
     for name, builder in (calls.BUILDERS | query_builders.BUILDERS).items():
         method = getattr(face, name)
-        assert shape(method) == shape(builder)
-        assert {*inspect.getdoc(method).splitlines()} >= {*inspect.getdoc(builder).splitlines()}
+        options = SHARED["Commands" if name in calls.BUILDERS else "Queries"]
+        assert shape(method) == shape(builder)[:-1] + options
+        missing = {*inspect.getdoc(builder).splitlines()} - {*inspect.getdoc(method).splitlines()}
+        assert all("**options:" in line for line in missing)
 
 
 def test_sync_client_has_every_method_of_the_async_client() -> None:
