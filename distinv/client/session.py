@@ -60,7 +60,7 @@ from distinv.wire.messages import (
     StatusReply,
     StatusRequest,
 )
-from distinv.wire.versions import Since
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 NOTICES_MAX = 16
 """Maximum number of buffered notices. Any further notices are dropped."""
@@ -680,8 +680,9 @@ class ClientSession:
         if message.session and not message.number:
             self._closer.rejected(message)
             return
-        # From protocol 3 on, this message can only mean that the command is malformed.
-        if message.detail == UNKNOWN_COMMAND and self._endpoint.protocol_of(server.node) < 3:
+        # From a server with this protocol, the message means that the command is malformed.
+        is_older = self._endpoint.protocol_of(server.node) < NEWEST_PROTOCOL
+        if message.detail == UNKNOWN_COMMAND and is_older:
             message = replace(message, reason="version_mismatch", detail=UPGRADE_SERVERS)
         self._stream.not_appended(message, now)
         self._router.on_not_appended(

@@ -1,4 +1,4 @@
-"""A request of a later protocol that reaches a server of protocol 1 or 2."""
+"""A request of a later protocol that reaches an older server."""
 
 from __future__ import annotations
 
@@ -11,9 +11,13 @@ from distinv.errors import DistinvError, InvalidRequest, VersionMismatch
 from distinv.inventory.protocol.queries import Failure, encode_query_result
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import Message, Request, RequestNotAppended
+from distinv.wire.versions import NEWEST_PROTOCOL
 
 
-@pytest.mark.parametrize(("protocol", "error"), [(2, VersionMismatch), (3, InvalidRequest)])
+@pytest.mark.parametrize(
+    ("protocol", "error"),
+    [(2, VersionMismatch), (3, VersionMismatch), (NEWEST_PROTOCOL, InvalidRequest)],
+)
 def test_command_that_an_older_server_cannot_decode_asks_for_an_upgrade(
     protocol: int, error: type[DistinvError], monkeypatch: pytest.MonkeyPatch
 ) -> None:
