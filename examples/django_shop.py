@@ -15,7 +15,7 @@ from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 from django.views.decorators.http import require_GET, require_http_methods
 
-from distinv import DistinvError, InvalidRequest, Reservation
+from distinv import DistinvError, InvalidRequest, Reservation, to_json
 from distinv.http_errors import problem_of
 from distinv.sync import InventoryClient, LiveStock
 
@@ -64,7 +64,7 @@ def place_order(request: HttpRequest, order: str) -> JsonResponse:
 def check_out(request: HttpRequest, number: str) -> JsonResponse:
     lines, key = lines_of(request), f"checkout-{number}"
     order = finish(inventory.reserve(lines, commit=True, reference=key, idempotency_key=key))
-    return JsonResponse({"state": order.state}, status=200 if order.state == "fulfilled" else 402)
+    return JsonResponse(to_json(order), status=200 if order.state == "fulfilled" else 402)
 
 
 def charge(order: Reservation) -> bool:

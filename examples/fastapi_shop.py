@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from fastapi import FastAPI, Request
 from fastapi.responses import JSONResponse
 
-from distinv import DistinvError, InventoryClient, LiveStock, Reservation
+from distinv import DistinvError, InventoryClient, LiveStock, Reservation, to_json
 from distinv.http_errors import problem_of
 
 
@@ -69,7 +69,7 @@ def create_app(inventory: InventoryClient | None = None) -> FastAPI:
         key = f"checkout-{number}"
         order = await inventory.reserve(lines, commit=True, reference=key, idempotency_key=key)
         order = await finish(inventory, order)
-        return JSONResponse({"state": order.state}, 200 if order.state == "fulfilled" else 402)
+        return JSONResponse(to_json(order), 200 if order.state == "fulfilled" else 402)
 
     return app
 
