@@ -258,3 +258,9 @@ def test_invalid_or_failed_response_raises() -> None:
         query_builders.level("A").value(b"")
     with pytest.raises(errors.UnknownItem):
         query_builders.level("A").value(encode_query_result(Failure(3, "unknown_item", "no")))
+
+
+def test_unreadable_reply_is_an_unknown_outcome_and_not_a_refusal():
+    with pytest.raises(OutcomeUnknown) as raised:
+        calls.ship({"MUG": 1}, idempotency_key="order-1").value(b"\xc1")
+    assert raised.value.idempotency_key == "order-1"

@@ -13,7 +13,7 @@ from distinv.api.arguments import text_id
 from distinv.api.values import (
     accepted_or_raise,
 )
-from distinv.errors import InvalidRequest, TooManyLines
+from distinv.errors import InvalidRequest, OutcomeUnknown, TooManyLines
 from distinv.inventory.protocol import commands, outcomes
 from distinv.inventory.protocol.commands import Command, Operation
 from distinv.inventory.protocol.outcomes import Accepted
@@ -102,8 +102,13 @@ class Call(Generic[T_co]):
             DistinvError: The command was rejected. The error has the command's seq.
             OutcomeUnknown: The command was applied, but its full result is no longer stored.
         """
-        accepted = accepted_or_raise(outcomes.decode_outcome(outcome))
-        return self.read(accepted, self.idempotency_key or key)
+        key = self.idempotency_key or key
+        try:
+            decoded = outcomes.decode_outcome(outcome)
+        except InvalidRequest as error:  # This error would mean that the command had no effect.
+            message = f"{error} The command may have been applied. Upgrade this client."
+            raise OutcomeUnknown(message, idempotency_key=key) from None
+        return self.read(accepted_or_raise(decoded), key)
 
 
 def call_of(
