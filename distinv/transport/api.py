@@ -112,6 +112,7 @@ class TransportContext:
     """The argument passed to a transport factory. A `network.port` of 0 means any free port."""
 
     network: Network
+    """If `port` is in use, bind a free port, or raise `ConfigError` if `port_explicit` is set."""
     server: bool
     argument: str = ""
     """The text after the colon in `--transport NAME:ARGUMENT`."""

@@ -163,6 +163,19 @@ class SendsOnlyTen(Wrapper):
         self.inner.send(list(datagrams)[:10])
 
 
+class ShortQueue(Wrapper):
+    """Drops the datagrams that exceed a queue of 1,000, as a transport may."""
+
+    def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
+        self.inner.send(list(datagrams)[:1_000])
+
+
+@pytest.mark.anyio
+async def test_burst_may_overflow_a_queue() -> None:
+    suite = TransportSuite.of(factory_for(ShortQueue))()
+    await suite.test_a_burst_is_received_in_batches_of_bounded_size()
+
+
 class EmptyBatches(Wrapper):
     """Returns empty batches after the first datagram."""
 
@@ -362,7 +375,7 @@ BROKEN_PLUGINS: list[tuple[str, TransportFactory, dict[str, object]]] = [
     (
         "test_what_cannot_be_sent_is_lost_and_nothing_is_raised",
         factory_for(StopsAfterOversized),
-        {"target": ("127.0.0.1", 9)},
+        {"target": ("127.0.0.1", 0)},
     ),
     ("test_a_wait_that_is_cancelled_loses_nothing", factory_for(StopsAfterCancel), {}),
     ("test_what_is_there_survives_a_cancelled_wait", factory_for(LosesOnCancel), {}),

@@ -17,6 +17,7 @@ from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, L
 from distinv.testing.ports import free_port
 from distinv.transport.api import Address, Datagram, Transport, TransportContext, TransportFactory
 from distinv.transport.hosting import open_transport
+from distinv.transport.resolve import is_loopback
 from distinv.transport.udp import open_udp
 
 ANNOUNCEMENT_BYTES = 1_000
@@ -63,7 +64,11 @@ class _Party:
         raise AssertionError("targets() returned no addresses, although another server is running")
 
     async def announce(self, body: bytes) -> None:
-        self.transport.send([(target, body) for target in await self.fresh_targets()])
+        targets = await self.fresh_targets()
+        if getattr(self.transport, "medium", None) in ("udp", "tcp"):
+            # Even a faulty plugin must not make the suite address other machines.
+            targets = [target for target in targets if is_loopback(target[0])]
+        self.transport.send([(target, body) for target in targets])
 
 
 class DiscoverySuite(LoopSuite):

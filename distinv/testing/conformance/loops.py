@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from importlib.util import find_spec
+from typing import Self
 
 import anyio
 import pytest
@@ -23,10 +24,20 @@ class LoopSuite(Suite):
     """Base class of suites with async tests."""
 
     pytestmark = pytest.mark.anyio
+    backends: tuple[str, ...] = ("asyncio", "trio")
 
-    @pytest.fixture(params=["asyncio", "trio"])
+    @classmethod
+    def only(cls, backend: str) -> type[Self]:
+        """Return a test class that runs only on one event loop, "asyncio" or "trio"."""
+        if backend not in cls.backends:
+            raise ValueError(f"backend must be one of {cls.backends}, not {backend!r}")
+        return cls._of(backends=(backend,))
+
+    @pytest.fixture(params=backends)
     def anyio_backend(self, request: pytest.FixtureRequest) -> str:
         """Run each test on asyncio and trio, overriding the project's own choice of backend."""
+        if request.param not in self.backends:
+            pytest.skip(f"the plugin does not support {request.param}")
         if find_spec(request.param) is None:
             pytest.skip(f"{request.param} is not installed")
         return str(request.param)

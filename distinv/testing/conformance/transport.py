@@ -32,17 +32,13 @@ GROUP: Address = ("239.255.1.2", 4745)
 PAYLOAD_BYTES_MIN = 576
 """Smallest payload size that the link layer is tested with."""
 BAD_ADDRESSES: Sequence[Address] = (
-    ("no.such.host.invalid", 1),
+    ("not an..address", 1),  # DNS cannot encode an empty label, so no query is sent.
     ("127.0.0.1", 0),
     ("127.0.0.1", 70_000),
     ("127.0.0.1", -1),
     ("", 0),
-    ("not an address", 4747),
-    ("203.0.113.77", 9),
 )
-"""Addresses that are invalid or unreachable. A transport must tolerate them, because a peer can
-announce any address.
-"""
+"""Invalid addresses. A transport must tolerate them, because a peer can announce any address."""
 
 
 class TransportSuite(LoopSuite):
@@ -232,14 +228,15 @@ class TransportSuite(LoopSuite):
     async def test_a_burst_is_received_in_batches_of_bounded_size(self) -> None:
         """`receive()` limits the size of each batch, so that a burst cannot stall the server.
 
-        The test tolerates lost datagrams, but every received datagram must have been sent.
+        The test resends dropped datagrams, but every received datagram must have been sent.
         """
         count = 4 * BATCH
         sent = [b"%d" % number for number in range(count)]
         async with self._open(2) as (one, two):
             arrived: set[bytes] = set()
             for _ in range(ATTEMPTS):
-                one.send((two.address, data) for data in sent)  # Any iterable must work.
+                missing = [data for data in sent if data not in arrived]
+                one.send((two.address, data) for data in missing)  # Any iterable must work.
                 while True:
                     batch: list[Datagram] = []
                     with anyio.move_on_after(ATTEMPT_S):
@@ -273,8 +270,10 @@ class TransportSuite(LoopSuite):
 
         One bad address must not prevent the other datagrams in the same call from being sent.
         """
-        async with self._open(2) as (one, two):
-            one.send([(target, b"to nobody"), (two.address, b"after that")])
+        async with self._open(3) as (one, two, three):
+            closed = three.address
+            await three.aclose()
+            one.send([(target, b"to nobody"), (closed, b"gone"), (two.address, b"after that")])
             one.send([(two.address, b"x" * 70_000), (two.address, b""), (target, b"")])
             await self._send_until_received(one, two, b"still there")
 
