@@ -5,7 +5,7 @@
     python node.py node-3
 
 The servers find each other without configuration. To use several machines, create a key with
-`distinv keygen` and set DISTINV_KEY to its path.
+`distinv keygen` and set DISTINV_KEY to its path. Add `--election ring` to swap the election.
 """
 
 import argparse
@@ -27,8 +27,8 @@ async def stop_on_signal(cluster: Cluster) -> None:
             await cluster.stop()  # A leader transfers its leadership first.
 
 
-async def main(data_dir: str, expect: int) -> None:
-    cluster = Cluster(CLUSTER, data_dir=data_dir, expect=expect)
+async def main(data_dir: str, expect: int, election: str) -> None:
+    cluster = Cluster(CLUSTER, data_dir=data_dir, expect=expect, election=election)
     async with cluster, anyio.create_task_group() as tasks:
         tasks.start_soon(stop_on_signal, cluster)
         await cluster.serve()
@@ -39,9 +39,10 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Run one server of a cluster.")
     parser.add_argument("data_dir", help="directory for this server's data")
     parser.add_argument("--expect", type=int, default=3, help="servers in a new cluster")
+    parser.add_argument("--election", default="bully", help="bully, ring or an installed plugin")
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     try:
-        anyio.run(main, options.data_dir, options.expect)
+        anyio.run(main, options.data_dir, options.expect, options.election)
     except* DistinvError as errors:
         sys.exit(str(errors.exceptions[0]))

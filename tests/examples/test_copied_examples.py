@@ -16,6 +16,8 @@ from pathlib import Path
 
 import pytest
 
+from distinv.sync import InventoryClient
+
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
 PROGRAMS = ["node", "async_till", "blocking_till", "watcher", "checkout"]
@@ -63,7 +65,7 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
         def start(name: str, *arguments: str) -> subprocess.Popen:
             return stack.enter_context(copied(tmp_path, cluster, name, *arguments))
 
-        node = start("node", "data", "--expect", "1")
+        node = start("node", "data", "--expect", "1", "--election", "ring")
         watcher = start("watcher")
         concurrent = start("async_till", "a", "b", "c", "--mugs", "40")
         blocking = start("blocking_till", "d", "--plates", "101")
@@ -84,6 +86,8 @@ def test_copied_programs_work_together(tmp_path: Path) -> None:
         assert "ship PLATE: 94 available\n" in watcher.stdout
 
         assert (tmp_path / "watcher" / "watcher.token").exists()
+        with InventoryClient(cluster) as client:
+            assert [server.election for server in client.status()] == ["ring"]
         node.send_signal(signal.SIGTERM)
         output_of(node)
 
