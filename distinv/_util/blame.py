@@ -9,7 +9,7 @@ from distinv.errors import DistinvError, PluginError
 
 
 @contextmanager
-def blaming(kind: str) -> Iterator[None]:
+def blaming(kind: str, name: str = "plugin") -> Iterator[None]:
     """Convert an unexpected exception from a plugin into a one-line PluginError."""
     try:
         yield
@@ -17,4 +17,4 @@ def blaming(kind: str) -> Iterator[None]:
         raise
     except Exception as error:
         text = " ".join(f"{type(error).__name__}: {error}".split())
-        raise PluginError(f"the {kind} plugin failed to start: {text}") from error
+        raise PluginError(f"the {kind} {name} failed to start: {text}") from error

@@ -21,7 +21,7 @@ from distinv._util.hosts import host_rank
 from distinv.cli.options import client_transport_of, config_of, secret_of, transport_of
 from distinv.config import Config, Network
 from distinv.credentials import Credential
-from distinv.discovery.api import Discovery, DiscoveryContext
+from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.entry import NodeId
 from distinv.errors import BadDatagram, ConfigError, PluginError
@@ -165,7 +165,7 @@ class BeaconListener:
 
         Any other discovery may be a registry, which would list this process as a server.
         """
-        factory = Plugins().discovery(self.discovery or "beacon")
+        factory: DiscoveryFactory = Plugins().load("discovery", self.discovery or "beacon")
         found = await factory(context)
         if getattr(found, "medium", None) is None:
             return found

@@ -224,11 +224,11 @@ def transport_of(
     from distinv.plugins.manager import plugins_with
     from distinv.transport.faulty import STEERING_VARIABLE, FaultyFactory, faulty
 
-    factory = plugins_with(()).transport(
-        default if options.transport is None else options.transport
-    )
+    choice = default if options.transport is None else options.transport
+    factory: TransportFactory = plugins_with(()).load("transport", choice)
     wants_faults = options.loss or os.environ.get(STEERING_VARIABLE)
-    return faulty(factory) if wants_faults and not isinstance(factory, FaultyFactory) else factory
+    has_faults = isinstance(plugins_with(()).transport(choice), FaultyFactory)
+    return faulty(factory) if wants_faults and not has_faults else factory
 
 
 def client_transport_of(options: argparse.Namespace) -> TransportFactory | None:

@@ -157,8 +157,9 @@ class InventoryClient(AsyncInventory):
             self._cluster_name, claims, self._config.timing, timeout, tracer
         )
         registry = plugins_with(plugins)
-        self._discovery = registry.discovery(discovery or ("static" if self._servers else "beacon"))
-        self._transport = registry.transport("udp" if transport is None else transport)
+        discovery = discovery or ("static" if self._servers else "beacon")
+        self._discovery = registry.load("discovery", discovery)
+        self._transport = registry.load("transport", "udp" if transport is None else transport)
         self._fallback = registry.transport("tcp") if transport is None else None
         self._random = randomness(seed)
         self._stack = AsyncExitStack()

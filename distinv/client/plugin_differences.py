@@ -1,7 +1,7 @@
 """Differences between the servers' elections and multicasts, for `status` and `doctor`.
 
-Servers on a shared log use neither kind of plugin, and are ignored. So is whatever a server of an
-earlier release does not report.
+Servers on a shared log use neither kind of plugin, so only their failures count. Whatever a server
+of an earlier release does not report is ignored.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def mixed_plugins(replies: Sequence[StatusReply]) -> tuple[str, ...]:
 
 
 def deviations(replies: Sequence[StatusReply]) -> tuple[str, ...]:
-    """Return a message for each plugin that a server should be running but is not."""
+    """Return a message for each plugin that has failed, or that a server does not run."""
     servers, choice = _by_name(replies), _choice(replies)
     lines = [
         f"on {server.name}, {problem}. That server uses the election {server.election} and the "
@@ -62,6 +62,11 @@ def deviations(replies: Sequence[StatusReply]) -> tuple[str, ...]:
         "instead. See that server's log for the cause, and restart it"
         for server in servers
         if server.multicast_failed
+    ]
+    lines += [
+        f"on {server.name}, {failure}. See that server's log for the cause"
+        for server in sorted(replies, key=lambda reply: reply.name)
+        for failure in server.plugin_failures
     ]
     return tuple(lines)
 

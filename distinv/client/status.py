@@ -195,7 +195,7 @@ class ClusterStatus:
     """One message for each server that did not answer, although the cluster is in contact with it.
     """
     mixed_plugins: tuple[str, ...] = ()
-    """Messages about servers that use different elections or multicasts, or a failed multicast."""
+    """Messages about servers that use different elections or multicasts, and failed plugins."""
     missing_plugins: tuple[str, ...] = ()
     """One message for each election or multicast that is installed on only some servers."""
     chosen_plugins: tuple[str, ...] = ()

@@ -45,6 +45,8 @@ class ElectionAdapter:
         self._not_before = 0
         """Earliest time of the next `on_deadline` call, whatever deadline the plugin requests."""
         self._timing = timing
+        self.failure = ""
+        """The latest error of the current plugin, if it has had one."""
         self._last_error = ""
         """The last plugin error that was logged."""
         self._last_error_at = -timing.alarm_us
@@ -58,7 +60,7 @@ class ElectionAdapter:
 
     def replace(self, label: str, election: Election, now: int) -> None:
         """Continue with another plugin, and tell it who the voters are."""
-        self.label, self._election = label, election
+        self.label, self._election, self.failure = label, election, ""
         self.on_members(self.members, now)
 
     def take_effects(self) -> list[Effect]:
@@ -121,7 +123,7 @@ class ElectionAdapter:
     def _log_error(self, error: Exception, now: int) -> None:
         """Log a plugin error at a limited rate, since a bug usually recurs on every call."""
         self.was_called = True
-        text = f"election {self.label!r} failed: {error!r}"
+        text = self.failure = f"election {self.label!r} failed: {error!r}"
         timing = self._timing
         gap_us = timing.alarm_us if text == self._last_error else timing.notice_us
         if now - self._last_error_at >= gap_us:

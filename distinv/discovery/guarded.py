@@ -30,6 +30,8 @@ class GuardedDiscovery:
         self._log_error = log_error
         self._next_log_at: dict[str, float] = {}
         """Earliest time at which a failure of each method may be logged again."""
+        self.failures: dict[str, str] = {}
+        """The methods whose last call failed. Error messages are omitted, as they may be secret."""
         self._targets: tuple[Address, ...] = ()
         self._targets_requested = anyio.Event()
         """Set if `targets` has been called since the last refresh."""
@@ -39,6 +41,7 @@ class GuardedDiscovery:
         self._targets_requested.set()
         try:
             self._targets = tuple([_checked(target) for target in self._discovery.targets()])
+            self.failures.pop("targets", None)
         except Exception as error:  # A plugin can raise anything.
             self._failed("targets", error)
         return self._targets
@@ -52,6 +55,7 @@ class GuardedDiscovery:
             if isinstance(self._discovery, Refreshing):
                 group.start_soon(self._keep_fresh, self._discovery)
             while True:
+                self.failures.pop("listen", None)
                 try:
                     return await self._discovery.listen(deliver)
                 except Exception as error:
@@ -70,11 +74,13 @@ class GuardedDiscovery:
             self._targets_requested = anyio.Event()
             try:
                 await discovery.refresh()
+                self.failures.pop("refresh", None)
             except Exception as error:
                 self._failed("refresh", error)
             await anyio.sleep(self._refresh_s)
 
     def _failed(self, method: str, error: Exception) -> None:
+        self.failures[method] = f"failed in {method}(): {type(error).__name__}"
         now = time.monotonic()
         if now >= self._next_log_at.get(method, now):
             self._next_log_at[method] = now + self._log_interval_s

@@ -17,8 +17,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import pluggy
 from attrs import evolve, frozen
 
+from distinv._util.blame import blaming
 from distinv.errors import PluginError
 from distinv.plugins import builtin, hookspecs
+from distinv.plugins.checks import check_factory, checked
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
@@ -139,9 +141,34 @@ class Plugins:
         from distinv.sharedlog.urls import ChosenLog, parse_url
 
         if not isinstance(choice, str):
-            return ChosenLog("shared", choice, LogContext("", cluster_name))
+            return ChosenLog("shared", self.load("log", choice), LogContext("", cluster_name))
         scheme, context = parse_url(choice, cluster_name)
-        return ChosenLog(scheme, self._choose("log", scheme), context)
+        return ChosenLog(scheme, self.load("log", scheme), context)
+
+    def load(self, kind: str, choice: object) -> Any:
+        """Check a selected factory, and return a wrapper that checks each plugin that it creates.
+
+        Raises:
+            PluginError: If the name is unknown, or the factory has the wrong signature.
+        """
+        takes_argument = kind in ("discovery", "transport")
+        factory = (self._choose_with_argument if takes_argument else self._choose)(kind, choice)
+        name = self.name_of(kind, choice)
+        with blaming(kind, name):
+            check_factory(kind, factory)
+        return checked(kind, name, factory)
+
+    def name_of(self, kind: str, choice: object) -> str:
+        """Return the name under which a choice is registered, or else its name in Python."""
+        if isinstance(choice, str):
+            return choice.partition(":")[0]
+        unregistered = str(getattr(choice, "__qualname__", type(choice).__qualname__))
+        names = (name for name in self.names(kind) if self._choose(kind, name) == choice)
+        return next(names, unregistered)
+
+    def switchable(self, kind: str) -> dict[str, Any]:
+        """Return all factories of a kind by name. Each is checked only when it is called."""
+        return {name: checked(kind, name, self._choose(kind, name)) for name in self.names(kind)}
 
     def observers(self) -> tuple[tuple[str, ObserverFactory], ...]:
         """Return the name and factory of every observer, sorted by name."""

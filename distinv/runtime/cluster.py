@@ -10,7 +10,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from datetime import timedelta
 from pathlib import Path
@@ -137,17 +137,17 @@ class Cluster:
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
         self._observer_group = ObserverGroup(registry.observers(), self._name, self._server_name)
-        elections, multicasts = registry.names("election"), registry.names("multicast")
+        discovery = discovery or ("static" if addresses else "beacon")
         self._plan = Plan(
             settings=Settings(
                 self._name,
                 self._server_name,
                 expect or 0,
-                _label_of(election, elections, registry.election),
+                registry.name_of("election", election),
                 preempt,
-                multicast_label=_label_of(multicast, multicasts, registry.multicast),
-                elections={name: registry.election(name) for name in elections},
-                multicasts={name: registry.multicast(name) for name in multicasts},
+                multicast_label=registry.name_of("multicast", multicast),
+                elections=registry.switchable("election"),
+                multicasts=registry.switchable("multicast"),
             ),
             config=self._config,
             data_dir=Path(data_dir),
@@ -156,11 +156,14 @@ class Cluster:
             advertise=advertise,
             insecure=insecure,
             servers=addresses,
-            election=registry.election(election),
-            multicast=registry.multicast(multicast),
-            discovery=registry.discovery(discovery or ("static" if addresses else "beacon")),
-            transport=open_udp_and_tcp if transport is None else registry.transport(transport),
-            storage=registry.storage(storage),
+            election=registry.load("election", election),
+            multicast=registry.load("multicast", multicast),
+            discovery=registry.load("discovery", discovery),
+            discovery_name=registry.name_of("discovery", discovery),
+            transport=registry.load(
+                "transport", open_udp_and_tcp if transport is None else transport
+            ),
+            storage=registry.load("storage", storage),
             observer_group=self._observer_group,
             random=randomness(seed),
             log=None if log is None else registry.log(log, self._name),
@@ -446,17 +449,6 @@ class Cluster:
         raise ConfigError(
             f"{target!r} is not another voter of this cluster; the other voters are: {choices}"
         )
-
-
-def _label_of(choice: object, names: Iterable[str], factory_of: Callable[[str], object]) -> str:
-    """Return the name by which servers recognize that they use the same plugin.
-
-    A factory has the name under which it is registered, or else its name in Python.
-    """
-    if isinstance(choice, str):
-        return choice
-    unregistered = str(getattr(choice, "__qualname__", type(choice).__qualname__))
-    return next((name for name in names if factory_of(name) == choice), unregistered)
 
 
 Server = Cluster

@@ -14,7 +14,8 @@ from attrs import frozen
 
 from distinv._util.deprecation import deprecated_aliases, renamed_members
 from distinv.core.events import LeaderChanged, LogMessage
-from distinv.errors import PluginError
+from distinv.errors import DistinvError, PluginError
+from distinv.plugins.checks import checked
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
 from distinv.transport.api import Address
 from distinv.wire.messages import DiskSpace, LogStatus, ServerInfo
@@ -147,10 +148,13 @@ class ObserverGroup:
         context = ObserverContext(cluster_name, server_name)
         self._server_name = server_name
         self._observers: list[tuple[str, Observer]] = []
+        self.failures: list[str] = []
         for name, factory in factories:
             try:
-                self._observers.append((name, factory(context)))
-            except Exception as error:
+                self._observers.append((name, checked("observer", name, factory)(context)))
+            except PluginError:
+                raise
+            except DistinvError as error:
                 raise PluginError(f"the observer {name} failed to start: {error!r}") from error
         self.attentive = bool(self._observers)
 
@@ -174,12 +178,9 @@ class ObserverGroup:
             except Exception as error:
                 self._observers.remove((name, observer))
                 self.attentive = bool(self._observers)
-                LOGGER.exception(
-                    "%s: the observer %s failed and has been disabled: %r",
-                    self._server_name,
-                    name,
-                    error,
-                )
+                text = f"the observer {name} failed and has been disabled"
+                self.failures.append(f"{text}: {type(error).__name__}")
+                LOGGER.exception("%s: %s: %r", self._server_name, text, error)
 
 
 __all__ = [

@@ -54,6 +54,7 @@ class Plan:
     election: ElectionFactory
     multicast: MulticastFactory
     discovery: DiscoveryFactory
+    discovery_name: str
     transport: TransportFactory
     storage: StorageFactory
     observer_group: ObserverGroup

@@ -12,7 +12,6 @@ from contextlib import AsyncExitStack
 import anyio
 from attrs import define, frozen
 
-from distinv._util.blame import blaming
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv._util.hosts import format_address
@@ -20,11 +19,9 @@ from distinv.discovery.api import Discovery, DiscoveryContext
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
 from distinv.discovery.static import StaticDiscovery
-from distinv.election.api import Election, ElectionContext
 from distinv.entry import NodeId
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import decode_command_untrusted
-from distinv.multicast.api import Multicast, MulticastContext
 from distinv.runtime.driver import Driver
 from distinv.runtime.identity_check import run_identity_check
 from distinv.runtime.instrumentation import Measurements
@@ -74,8 +71,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
     )
     log = None
     if plan.log is not None:
-        with blaming("log"):
-            log = await plan.log.open()
+        log = await plan.log.open()
         stack.push_async_callback(_close_shielded, log)
     stack.callback(inherit_owner, plan.data_dir)
     holder = _Holder(await open_resources(plan))
@@ -148,9 +144,12 @@ async def _open_network(
         address=transport.address,
         keep_names=getattr(transport, "resolves_names", False),
     )
-    with blaming("discovery"):
-        found = await plan.discovery(context)
+    found = await plan.discovery(context)
     discovery = GuardedDiscovery(found, plan.config, plan.observer_group.log_error)
+    plan.settings.plugin_failures = lambda: [
+        *plan.observer_group.failures,
+        *(f"the discovery {plan.discovery_name} {each}" for each in discovery.failures.values()),
+    ]
     stack.push_async_callback(_close_shielded, discovery)
     if problem := await medium_problem(found, transport):
         if plan.log is None and plan.settings.expect != 1:
@@ -254,14 +253,6 @@ def _make_engine(
     *,
     joins: int = 0,
 ) -> Engine:
-    def make_election(context: ElectionContext) -> Election:
-        with blaming("election"):
-            return plan.election(context)
-
-    def make_multicast(context: MulticastContext) -> Multicast:
-        with blaming("multicast"):
-            return plan.multicast(context)
-
     node_id = resources.recovered.node or random_id()
     resources.engine = Engine(
         self_id=node_id,
@@ -272,8 +263,8 @@ def _make_engine(
         check_command=decode_command_untrusted,
         read_log=resources.storage.read,
         endpoint=_make_endpoint(plan, resources.keyring, node_id, boot, transport),
-        election=make_election,
-        multicast=make_multicast,
+        election=plan.election,
+        multicast=plan.multicast,
         targets=discovery.targets,
         random=plan.random,
         now=monotonic_us(),

@@ -42,6 +42,8 @@ class Settings:
     """The registered elections by name. A switch can select only these."""
     multicasts: Mapping[str, MulticastFactory] = field(factory=dict)
     """The registered multicasts by name."""
+    plugin_failures: Callable[[], list[str]] = list
+    """Returns a message for each failure of a plugin that runs outside the engine."""
 
 
 def plugin_random(random: Random) -> Random:

@@ -65,7 +65,7 @@ class Control:
         self.keys.enforce(client_handler.permissions.machine.dropped_keys)
         self.commits = CommitChecks(context, client_handler)
         self.plugins = plugins
-        self.switches = SwitchRequests(context, client_handler, self.admin)
+        self.switches = SwitchRequests(context, client_handler, self.admin, plugins)
         self.disk: DiskSpace | None = None
         """Disk space of this server. The driver updates this value."""
         self.maintenance: Maintenance
@@ -89,6 +89,7 @@ class Control:
             chosen_election=plugins.chosen.election.name,
             chosen_multicast=plugins.chosen.multicast.name,
             plugin_problems=tuple(plugins.problems.values()),
+            plugin_failures=plugins.failures(),
         )
 
     def _describe_holdouts(self) -> Iterator[str]:

@@ -13,20 +13,18 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TypeVar
+from random import Random
+from typing import Any
 
-from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.core import events
+from distinv.core.node import Node
 from distinv.election.api import ElectionContext, ElectionFactory
+from distinv.errors import PluginError
 from distinv.multicast.api import MulticastContext
 from distinv.server.context import Context, plugin_random
 from distinv.server.multicaster import Multicaster
 from distinv.wire.batch import NO_PLUGINS, Chosen, ChosenPlugins
-
-_Context = TypeVar("_Context")
-_Plugin = TypeVar("_Plugin")
 
 
 class RunningPlugins:
@@ -49,6 +47,21 @@ class RunningPlugins:
     def multicast_failed(self) -> bool:
         return self._multicaster.failed
 
+    def failures(self) -> tuple[str, ...]:
+        """Return a message for each running election, discovery or observer that has failed."""
+        node, found = self._context.node, self._context.settings.plugin_failures()
+        if isinstance(node, Node) and node.election_adapter.failure:
+            found.append(f"the {node.election_adapter.failure:.300}")
+        return tuple(found)
+
+    def try_out(self, kind: str, name: str) -> str:
+        """Create and discard a plugin. Return the reason why that fails, or ""."""
+        try:
+            self._create(kind, name, Random(0))
+        except PluginError as error:
+            return _summary(error)
+        return ""
+
     def follow(self, chosen: ChosenPlugins, now: int) -> None:
         """Replace each plugin that has been switched since the last call."""
         before, self.chosen = self.chosen, chosen
@@ -60,64 +73,64 @@ class RunningPlugins:
             self._switch_multicast(chosen.multicast, now)
 
     def _switch_election(self, name: str, now: int) -> None:
-        context, settings = self._context, self._context.settings
-        given = ElectionContext(context.node.self_id, plugin_random(context.random), context.timing)
-        own = settings.election_label
-        election = self._create("election", name, settings.elections, given, own, own)
+        context, own = self._context, self._context.settings.election_label
+        random = plugin_random(context.random)
+        election = self._start("election", name, random, own, own)
         if election is None:
             name = own
             with suppress(Exception):  # The previous election then stays in use.
-                election = self._own_election(given)
+                election = self._own_election(
+                    ElectionContext(context.node.self_id, random, context.timing)
+                )
         if election is not None:
             self.election = name
             context.step(events.ElectionReplaced(name, election), now)
 
     def _switch_multicast(self, chosen: Chosen, now: int) -> None:
-        context, settings, multicaster = self._context, self._context.settings, self._multicaster
-        given = MulticastContext(
-            context.node.self_id,
-            plugin_random(context.random),
-            context.timing,
-            context.limits,
-            multicaster.group_bytes,
-        )
-        own = settings.multicast_label
-        strategy = self._create("multicast", chosen.name, settings.multicasts, given, own, "fanout")
+        context, multicaster = self._context, self._multicaster
+        own, random = context.settings.multicast_label, plugin_random(context.random)
+        strategy = self._start("multicast", chosen.name, random, own, "fanout")
         self.multicast = "fanout" if strategy is None else chosen.name
         multicaster.replace(strategy, chosen.name, chosen.count, now)
         context.node.multicast = multicaster.report
 
-    def _create(
-        self,
-        kind: str,
-        name: str,
-        registered: Mapping[str, Callable[[_Context], _Plugin]],
-        given: _Context,
-        own: str,
-        fallback: str,
-    ) -> _Plugin | None:
+    def _create(self, kind: str, name: str, random: Random) -> Any:
+        """Create a registered plugin, or raise PluginError."""
+        context, settings = self._context, self._context.settings
+        if name not in (settings.elections if kind == "election" else settings.multicasts):
+            raise PluginError(f"the cluster's {kind} {name!r:.40} is not installed")
+        common = context.node.self_id, random, context.timing
+        try:
+            if kind == "election":
+                return settings.elections[name](ElectionContext(*common))
+            given = MulticastContext(*common, context.limits, self._multicaster.group_bytes)
+            return settings.multicasts[name](given)
+        except PluginError:
+            raise
+        except Exception as error:  # A plugin can raise anything.
+            raise PluginError(f"the {kind} {name} failed to start: {error!r:.200}") from error
+
+    def _start(self, kind: str, name: str, random: Random, own: str, fallback: str) -> Any:
         """Create a registered plugin and log the outcome. Return None if that fails."""
-        log, cause = self._context.lines.append, None
-        problem = "is not installed"
-        if name in registered:
-            try:
-                plugin = registered[name](given)
-                if plugin is None:
-                    raise TypeError("the factory returned None")
-            except Exception as error:  # A plugin can raise anything.
-                problem, cause = f"failed to start: {error!r:.200}", error
-            else:
-                self.problems.pop(kind, None)
-                text = f"using the {kind} {name}, which was selected with `distinv switch`"
-                if name != own:
-                    text += f"; it overrides this server's --{kind} {own}"
-                log(events.LogMessage("info", text))
-                return plugin
-        text = f"the cluster's {kind} {name!r:.40} {problem}"
-        self.problems[kind] = text[:TEXT_CHARS_MAX]
-        text += (
-            f"; this server uses {fallback} instead. Install or repair the plugin and restart "
-            f"this server, or select another with `distinv switch --{kind}`"
-        )
-        log(events.LogMessage("warning", text, cause))
-        return None
+        try:
+            plugin = self._create(kind, name, random)
+        except PluginError as error:
+            self.problems[kind] = _summary(error)
+            text = (
+                f"{error}; this server uses {fallback} instead. Install or repair the plugin and "
+                f"restart this server, or select another with `distinv switch --{kind}`"
+            )
+            cause = error if error.__cause__ else None
+            self._context.lines.append(events.LogMessage("warning", text, cause))
+            return None
+        self.problems.pop(kind, None)
+        text = f"using the {kind} {name}, which was selected with `distinv switch`"
+        if name != own:
+            text += f"; it overrides this server's --{kind} {own}"
+        self._context.log(text)
+        return plugin
+
+
+def _summary(error: PluginError) -> str:
+    """Return the message in a form that the wire accepts, even if it quotes an invalid path."""
+    return str(error)[:500].encode(errors="replace").decode()

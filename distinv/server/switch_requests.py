@@ -3,9 +3,9 @@
 Invariants:
 
 1. A switch is appended only if every member can read it, and every voter is known to have the
-   plugins. For a plugin that is not built in, the leader asks the voters each time. A silent voter
-   is taken to have the current choice, so that a retry succeeds after the leader that appended the
-   switch has died.
+   plugins. For a plugin that is not built in, the leader asks the voters each time, and each of
+   them creates a trial instance. A silent voter is taken to have the current choice, so that a
+   retry succeeds after the leader that appended the switch has died.
 2. A switch succeeds only once the leader has applied it. It is appended even if the names are
    unchanged, because a deposed leader cannot know the current ones.
 3. At most one switch is in flight, and a change of leadership abandons it. The next switch that a
@@ -20,6 +20,7 @@ from distinv.entry import NodeId
 from distinv.server.admin import AdminRequests
 from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
+from distinv.server.running_plugins import RunningPlugins
 from distinv.wire.batch import PluginSwitch
 from distinv.wire.messages import AdminRequest, Answer, PluginList, PluginQuery
 from distinv.wire.versions import Since
@@ -32,14 +33,17 @@ _RETRY = "overloaded"
 
 class SwitchRequests:
     def __init__(
-        self, context: Context, client_handler: ClientHandler, admin: AdminRequests
+        self,
+        context: Context,
+        client_handler: ClientHandler,
+        admin: AdminRequests,
+        plugins: RunningPlugins,
     ) -> None:
         self._context = context
         self._client_handler = client_handler
         self._admin = admin
-        self._own = PluginList(
-            tuple(context.settings.elections), tuple(context.settings.multicasts)
-        )
+        self._plugins = plugins
+        self._query = PluginQuery()
         self._request: tuple[NodeId, AdminRequest] | None = None
         """The request in progress, and its client."""
         self.asking = False
@@ -56,6 +60,7 @@ class SwitchRequests:
             self._admin.deny(client, request, _RETRY, view)
             return
         self._request, self._lists = (client, request), {}
+        self._query = PluginQuery(request.name[:80])  # Valid names fit, and so does the datagram.
         self._ask_at, self._give_up_at = now, now + 2 * self._context.timing.quorum_us
         self.decide(now)
 
@@ -106,9 +111,10 @@ class SwitchRequests:
                 self._ask_at = now + context.timing.retry_us
                 for voter in awaited:
                     if context.endpoint.protocol_of(voter) >= Since.SWITCHES:
-                        context.send(voter, PluginQuery(), now)
+                        context.send(voter, self._query, now)
             return None if now < self._give_up_at else _RETRY
-        lists = {node.self_id: self._own} | {voter: self._lists[voter] for voter in reached}
+        own = self._reply_to(self._query)
+        lists = {node.self_id: own} | {voter: self._lists[voter] for voter in reached}
         current = self._client_handler.permissions.machine.plugins
         problems = [
             self._problem("election", switch.election, current.election.name, lists),
@@ -116,8 +122,14 @@ class SwitchRequests:
         ]
         return ". ".join(filter(None, problems))
 
+    def _reply_to(self, query: PluginQuery) -> PluginList:
+        settings = self._context.settings
+        wanted = zip(("election", "multicast"), query.names.split("/"))
+        problems = [self._plugins.try_out(kind, name) if name else "" for kind, name in wanted]
+        return PluginList((*settings.elections,), (*settings.multicasts,), query.names, *problems)
+
     def _problem(self, kind: str, name: str, current: str, lists: dict[NodeId, PluginList]) -> str:
-        """Return a message that names the voters that may lack a plugin, or "" if all have it."""
+        """Return a message that names the voters that may be unable to run a plugin, or ""."""
         if not name:
             return ""
         node = self._context.node
@@ -131,13 +143,16 @@ class SwitchRequests:
         if lacking := [server for server, each in lists.items() if name not in names_in(each)]:
             common = [
                 other
-                for other in names_in(self._own)
+                for other in names_in(lists[node.self_id])
                 if all(other in names_in(each) for each in lists.values())
             ]
             return (
                 f"the {kind} {name!r:.40} is not installed on {listed(lacking)}; install it and "
                 f"restart each of them, or choose one of: {', '.join(common)}"
             )
+        failed = {server: getattr(each, f"{kind}_problem") for server, each in lists.items()}
+        if servers := [server for server in failed if failed[server]]:
+            return f"{failed[servers[0]]}. Repair it on {listed(servers)}, and restart each of them"
         silent = [voter for voter in node.voters if voter not in lists]
         if silent and name not in (current, *names_in(BUILT_IN)):
             return (
@@ -148,7 +163,9 @@ class SwitchRequests:
 
     def on_message(self, peer: NodeId, message: PluginQuery | PluginList, now: int) -> None:
         if isinstance(message, PluginQuery):
-            self._context.send(peer, self._own, now)
+            self._context.send(peer, self._reply_to(message), now)
+        elif message.tried not in ("", self._query.names):
+            return  # This late reply concerns an earlier request.
         elif self.asking and peer in self._context.node.voters:
             self._lists[peer] = message
             self.decide(now)

@@ -746,6 +746,8 @@ class StatusReply(_Message, frozen=True, tag=62):
     """The reason why the store is damaged or disputed, if it is. Since protocol 4."""
     repairs: Number = 0
     """Number of times that this process has replaced a damaged store."""
+    plugin_failures: Annotated[tuple[Text, ...], _MANY] = ()
+    """A message for each running election, discovery or observer that has failed."""
 
 
 class EndSession(_Message, frozen=True, tag=63):
@@ -851,12 +853,19 @@ class NoopRequest(_Message, frozen=True, tag=81):
 class PluginQuery(_Message, frozen=True, tag=82):
     """The leader's request for a voter's `PluginList`. Unordered; since protocol 3."""
 
+    names: Text = ""
+    """The plugins to try out, as ELECTION/MULTICAST. Since protocol 4."""
+
 
 class PluginList(_Message, frozen=True, tag=83):
     """The names of the plugins that are registered on the sender. Ordered; since protocol 3."""
 
     elections: Annotated[tuple[Text, ...], _MANY]
     multicasts: Annotated[tuple[Text, ...], _MANY]
+    tried: Text = ""
+    """The query's `names`. The next fields say why they failed, if they did. Since protocol 4."""
+    election_problem: Text = ""
+    multicast_problem: Text = ""
 
 
 # --- multicast ----------------------------------------------------------------------------

@@ -76,7 +76,7 @@ def test_client_uses_the_transport_with_its_argument(
     ("name", "message"),
     [
         ("pigeon", "unknown transport 'pigeon'; choose one of: faulty, tcp, tunnel, udp"),
-        ("tunnel:broken", "the transport plugin failed to start: OSError: no such tunnel"),
+        ("tunnel:broken", "the transport tunnel failed to start: OSError: no such tunnel"),
         ("udp:4747", "take no argument"),
     ],
 )

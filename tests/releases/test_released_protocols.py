@@ -29,6 +29,11 @@ UNRELEASED = {
     "messages.ServerInfo.suspect",
     "messages.StatusReply.store_problem",
     "messages.StatusReply.repairs",
+    "messages.StatusReply.plugin_failures",
+    "messages.PluginQuery.names",
+    "messages.PluginList.tried",
+    "messages.PluginList.election_problem",
+    "messages.PluginList.multicast_problem",
     "messages.Beacon.pending_limits",
 }
 """The messages, queries, results and trailing fields that were added since the last release."""

@@ -213,7 +213,7 @@ def fail(context: object) -> Any:
 async def test_error_names_the_plugin_that_failed_to_start(kind: str, tmp_path: Path) -> None:
     refusal = await startup_error(on_loopback(tmp_path, **{kind: fail}))
     assert isinstance(refusal, PluginError)
-    assert f"the {kind} plugin failed to start: KeyError: 'no such" in str(refusal)
+    assert f"the {kind} fail failed to start: KeyError: 'no such" in str(refusal)
 
 
 class FailingObserver:

@@ -15,15 +15,17 @@ from virtual_cluster import MS, Till, VirtualCluster, status
 
 from distinv.api import calls
 from distinv.core import events
+from distinv.election.ring import Ring
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest, OutcomeUnknown
 from distinv.multicast.api import Deliver, MulticastAction, MulticastContext, Unicast
 from distinv.multicast.fanout import Fanout
+from distinv.plugins.checks import checked
 from distinv.plugins.manager import Plugins
 from distinv.server.switch_requests import BUILT_IN
 from distinv.testing.virtual_hosts import ELECTIONS, MULTICASTS, Server
 from distinv.testing.virtual_network import BROADCAST, NO_FAULTS, Faults
-from distinv.wire.messages import AdminRequest
+from distinv.wire.messages import AdminRequest, PluginList
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 
@@ -165,6 +167,49 @@ def test_unregistered_name_is_rejected(names: str) -> None:
     assert len(rejection(new_cluster(), names)) < 300
 
 
+@pytest.mark.parametrize("on_leader", [True, False])
+@pytest.mark.parametrize(("kind", "names"), [("election", "custom/"), ("multicast", "ring/custom")])
+def test_switch_is_rejected_if_one_voter_cannot_create_the_plugin(
+    kind: str, names: str, on_leader: bool
+) -> None:
+    cluster = new_cluster()
+    server = cluster.leader if on_leader else cluster.servers[0]
+    getattr(server.settings, f"{kind}s")["custom"] = checked(kind, "custom", lambda _: object())
+    text = rejection(cluster, names)
+    assert f"the {kind} custom failed to start" in text
+    assert "on_message is missing" in text
+    assert f"Repair it on {server.name}, and" in text
+
+
+@pytest.mark.parametrize(("tried", "counts"), [("/custom", False), ("", True)])
+def test_reply_of_an_earlier_release_counts_but_a_late_reply_does_not(
+    tried: str, counts: bool
+) -> None:
+    cluster = new_cluster()
+    follower, switches = cluster.servers[0], cluster.leader.engine.control.switches
+    follower.settings.elections = ELECTIONS | {"custom": broken}
+    call = request(cluster, "custom/")
+    cluster.until(lambda: switches.asking)
+    for voter in cluster.leader.engine.node.other_voters():
+        switches.on_message(voter, PluginList(("custom",), ("custom",), tried), cluster.now)
+    assert (cluster.ends(call).error is None) is counts
+
+
+def test_status_reports_a_failed_election_until_it_is_replaced() -> None:
+    def failing(context: Any) -> Any:
+        return type("Failing", (Ring,), {"on_leader": lambda *_: broken(None)})(context)
+
+    cluster = new_cluster()
+    follower = cluster.servers[0]
+    follower.settings.elections = ELECTIONS | {"custom": failing}
+    switch(cluster, "custom/")
+    (failure,) = status(follower).plugin_failures
+    assert failure == "the election 'custom' failed: OSError('no licence')"
+    assert not status(cluster.leader).plugin_failures
+    switch(cluster, "ring/")
+    assert not status(follower).plugin_failures
+
+
 def test_only_built_in_plugins_can_be_selected_while_a_voter_is_down() -> None:
     cluster = new_cluster()
     down = cluster.leader
@@ -215,7 +260,10 @@ def test_switch_is_rejected_while_a_server_runs_an_earlier_release() -> None:
     [
         ({}, "is not installed"),
         ({"custom": broken}, "failed to start: OSError('no licence')"),
-        ({"custom": lambda context: None}, "the factory returned None"),
+        (
+            {"custom": checked("election", "custom", lambda context: None)},
+            "the factory returned None",
+        ),
     ],
 )
 def test_learner_without_a_working_plugin_falls_back(installed: Any, problem: str) -> None:

@@ -40,7 +40,7 @@ def test_trace_shows_each_switch_and_its_result() -> None:
     trace = trace_of(("ring", "custom"), ("broken", ""), ("", "missing"), mixed=True)
     assert "requests a switch to the election ring and the multicast custom" in trace
     assert " is a switch to the election ring and the multicast custom" in trace
-    assert "switch to the election broken: done" in trace
+    assert "switch to the election broken: InvalidRequest" in trace
     assert "switch to the multicast missing: InvalidRequest" in trace
 
 

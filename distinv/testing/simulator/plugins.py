@@ -119,7 +119,7 @@ class ServerPlugins:
         self, engine: Engine, kind: str, chosen: str, running: tuple[str, object], fallback: str
     ) -> None:
         name, (label, plugin) = self._server.name, running
-        works = chosen != "broken" and (self._complete or chosen != "custom")
+        works = self._complete or chosen != "custom"
         expected = chosen if works else fallback
         classes = _ELECTION_CLASSES if kind == "election" else _MULTICAST_CLASSES
         if label != expected or type(plugin) is not classes.get(expected, type(plugin)):

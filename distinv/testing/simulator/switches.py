@@ -94,6 +94,7 @@ class Switches:
         assert not self._shared_log, f"{what}, although the cluster uses a shared log"
         assert protocol >= Since.SWITCHES, f"{what}, although the protocol is still {protocol}"
         assert "missing" not in calls[0].names, f"{what}, which no server has"
+        assert "broken" not in calls[0].names, f"{what}, which no server can create"
         election, multicast = self._choices[-1]
         # Selecting the current plugin again is harmless, even if a silent voter lacks it.
         if (({switch.election} - {election}) | ({switch.multicast} - {multicast})) - BUILT_IN:
@@ -118,7 +119,7 @@ class Switches:
         self._check_causes()
 
     def _may_reject(self, call: SwitchCall, reason: str) -> bool:
-        if self._shared_log or "missing" in call.names or call.agreed < Since.SWITCHES:
+        if self._shared_log or call.names & {"missing", "broken"} or call.agreed < Since.SWITCHES:
             return True
         return not call.names <= BUILT_IN and ("cannot reach" in reason or self._lacking in reason)
 
