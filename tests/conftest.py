@@ -11,6 +11,7 @@ from collections.abc import Generator
 from contextlib import suppress
 from random import Random
 
+import loopback_guard
 import pytest
 from hypothesis import HealthCheck, settings
 
@@ -18,6 +19,8 @@ settings.register_profile(
     "same-every-time", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("same-every-time")
+
+sys.addaudithook(loopback_guard.audit)
 
 # Without cached bytecode, each of several hundred child processes would recompile the package.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -61,6 +64,14 @@ def quick_program() -> tuple[str, str]:
     Failure detection keeps its default timeouts, so a busy machine causes no extra elections.
     """
     return "-c", _QUICK_PROGRAM
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown() -> Generator[None, None, None]:
+    yield
+    if calls := sorted(set(loopback_guard.blocked)):
+        loopback_guard.blocked.clear()
+        pytest.fail(f"tests must stay on loopback or in a namespace of their own; blocked: {calls}")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -284,6 +284,9 @@ class ServerProcesses:
         config = lan()
         faults = FaultSettings(loss=self._loss, seed=self._seed)
         network = evolve(config.network, beacon_port=self.beacon_port, faults=faults)
+        if self.key and all((each.bind or "").startswith("127.") for each in self._places or ()):
+            # With a key and the default host, a client would broadcast on every interface.
+            network = evolve(network, host="localhost")
         return evolve(config, network=network)
 
     def client(

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from distinv.cli.beacon_listener import Observations, SeenServer
 from distinv.cli.diagnosis import Finding, diagnose
+from distinv.config import Config, Network
 from distinv.entry import Ballot, NodeId
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
@@ -510,8 +511,13 @@ def test_doctor_command_reports_a_closed_port(distinv: CommandLine) -> None:
 
 
 def test_doctor_command_reports_a_different_key(
-    one_server: ServerProcesses, distinv: CommandLine, tmp_path: Path
+    one_server: ServerProcesses,
+    distinv: CommandLine,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    # With a key and the default host, the doctor would broadcast on every interface.
+    monkeypatch.setattr("distinv.config.lan", lambda: Config(network=Network(host="localhost")))
     key = tmp_path / "key"
     assert distinv("keygen", str(key)).status == 0
     port = ("--beacon-port", str(one_server.beacon_port))

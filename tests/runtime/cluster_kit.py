@@ -39,6 +39,12 @@ def config_of_its_own() -> Config:
     return evolve(config, network=evolve(config.network, beacon_port=free_port()))
 
 
+def loopback_config() -> Config:
+    """Like `config_of_its_own`, but even a client with a key broadcasts only on loopback."""
+    config = config_of_its_own()
+    return evolve(config, network=evolve(config.network, host="localhost"))
+
+
 def with_timing(config: Config, **changes: int) -> Config:
     timing: Timing = evolve(config.timing, **changes)
     return evolve(config, timing=timing)

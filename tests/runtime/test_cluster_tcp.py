@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -110,7 +111,13 @@ async def open_proxied(context: TransportContext) -> Transport:
 
 
 @on_asyncio
-async def test_transport_may_resolve_host_names_itself(tmp_path: Path) -> None:
+async def test_transport_may_resolve_host_names_itself(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def unknown(*arguments: object) -> None:
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    monkeypatch.setattr(socket, "getaddrinfo", unknown)
     addresses = [("shop.invalid", free_port()) for _ in range(3)]
     servers = [
         server(tmp_path, port, expect=3, servers=addresses, transport=open_proxied)

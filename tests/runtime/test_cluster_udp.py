@@ -15,6 +15,7 @@ from cluster_kit import (
     followers_of,
     free_port,
     leader_of,
+    loopback_config,
     running,
 )
 
@@ -79,7 +80,7 @@ async def sell_until_sold_out(inventory: InventoryClient, callers: int) -> list[
 
 @pytest.mark.parametrize(("anyio_backend", "multicast"), [("asyncio", "group"), ("trio", "fanout")])
 async def test_encrypted_cluster_survives_loss_of_leader(tmp_path: Path, multicast: str) -> None:
-    shop = LoopbackCluster(tmp_path, key=new_key())
+    shop = LoopbackCluster(tmp_path, key=new_key(), config=loopback_config())
     async with running(
         *(shop.server(number, multicast=multicast) for number in range(3))
     ) as servers:
@@ -123,7 +124,7 @@ async def test_static_servers_work_over_a_lossy_network(tmp_path: Path, multicas
 async def test_wrong_key_is_reported_by_client_and_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    shop = LoopbackCluster(tmp_path, expect=1, key=new_key())
+    shop = LoopbackCluster(tmp_path, expect=1, key=new_key(), config=loopback_config())
     with caplog.at_level(logging.WARNING, "distinv"):
         async with running(shop.server(0)):
             async with shop.client(key=new_key()) as stranger:

@@ -12,10 +12,10 @@ from attrs import evolve
 from cluster_kit import (
     DEADLINE_S,
     MemoryCluster,
-    config_of_its_own,
     eventually,
     followers_of,
     leader_of,
+    loopback_config,
     running,
     with_timing,
 )
@@ -57,7 +57,7 @@ async def work_until(inventory: InventoryClient, condition: Callable[[], bool]) 
 @pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
 async def test_leader_detects_which_followers_receive_multicast(tmp_path: Path) -> None:
     """This uses real sockets and encryption. A single remaining follower is served by its link."""
-    config = config_of_its_own()
+    config = loopback_config()
     settings = {"config": config, "key": new_key(), "expect": 3, "multicast": "group"}
     servers = [
         Cluster("shop", data_dir=tmp_path / str(number), bind="127.0.0.1:0", **settings)

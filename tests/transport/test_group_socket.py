@@ -108,7 +108,9 @@ async def test_restored_interface_rejoins_the_group() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux keeps using a removed address")
-async def test_multicast_sending_recovers_after_address_change() -> None:
+async def test_multicast_sending_recovers_after_address_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The kernel keeps using the original source address, so sends fail until it is renewed."""
     by_loopback = evolve(ANY_PORT, host="0.0.0.0", group_interface="127.0.0.1")
     async with opened(by_loopback, ANY_PORT) as (one, two):
@@ -118,6 +120,8 @@ async def test_multicast_sending_recovers_after_address_change() -> None:
             + socket.inet_aton("203.0.113.9")
             + socket.if_nametoindex("lo").to_bytes(4, sys.byteorder)
         )
+        # The index selects loopback, but the guard can read only the address.
+        monkeypatch.setattr("loopback_guard.multicasts_on_loopback", lambda sock: True)
         one._socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, gone)
         one.send([(GROUP, b"lost"), (GROUP, b"here again")])
         assert await receive_payloads(heard, 1) == [b"here again"]
