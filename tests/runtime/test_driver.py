@@ -129,7 +129,7 @@ class StubEngine:
     def defers(self, now: int) -> bool:
         return self.is_idle_follower
 
-    def flush(self) -> None:
+    def flush(self, now: int) -> None:
         self.machine.flush()
 
     def apply_more(self, now: int, most: int) -> int:
