@@ -28,15 +28,18 @@ from distinv.inventory.protocol.declarations import (
     Stock,
     Target,
 )
-from distinv.inventory.protocol.history import Record, is_sale
+from distinv.inventory.protocol.history import Record, is_sale, takes_back
 from distinv.inventory.protocol.queries import Query, ResolveQuery
 from distinv.inventory.state.tables import Tables
 from distinv.model import MAIN
+from distinv.wire.versions import Since
 
 _RIGHT_BIT = {kind: bit_of(kind.right) for kind in OPERATION_SINCE}
 
 
-def check_right(command: Command, claims: Claims, record_of: Callable[[int], Record | None]) -> str:
+def check_right(
+    command: Command, claims: Claims, record_of: Callable[[int], Record | None], protocol: int
+) -> str:
     """Return an error message if the credential lacks a right that the command needs, else "".
 
     `record_of` returns the ledger record at a seq. The right `sell` is enough to reverse a sale.
@@ -45,8 +48,8 @@ def check_right(command: Command, claims: Claims, record_of: Callable[[int], Rec
         if claims.rights & _RIGHT_BIT[type(operation)]:
             continue
         if isinstance(operation, Reverse | ReverseLines) and claims.may("sell"):
-            record = record_of(operation.seq)
-            if record is not None and is_sale(record):
+            record, is_new = record_of(operation.seq), protocol >= Since.ONE_COUNT_RULE
+            if record and (takes_back(operation, record) if is_new else is_sale(record)):
                 continue
         return claims.lacks(operation.right)
     return ""

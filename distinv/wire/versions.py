@@ -48,5 +48,6 @@ class Since:
     UNITS = 3  # The rules for changing an item's unit.
     LEADER_VALIDATES = 4  # Servers rely on the leader's validation of each command.
     LIMIT_CHANGES = 4
+    ONE_COUNT_RULE = 4  # Back-dated and reversed counts, and an allowance per shipped line.
     REJECTIONS_DISCARDABLE = 4  # A cluster with only sessions and rejections may dissolve.
     ROW_CHECKSUMS = 4

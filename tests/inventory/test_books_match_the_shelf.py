@@ -1,11 +1,15 @@
 """Random histories of a physical shelf, whose books must end at the shelf's figure.
 
 The shelf knows nothing of the inventory's rules. Goods move on it, and clerks book each movement at
-once, late, or never (a theft). They also book movements that never happened, and reverse them.
+once, late, or never (a theft). They count on a screen or on paper. They also book movements,
+returns and counts that are wrong, and reverse them. The paperwork is entered in random order.
+
+Any rejected call fails the test. For a campaign, run this file with a first seed and a number.
 """
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
@@ -17,7 +21,7 @@ import pytest
 from inventory_kit import Clock
 from sweeps import sweep
 
-from distinv import InventoryStore, Line
+from distinv import DistinvError, InventoryStore, Line, calls
 from distinv.model import datetime_of
 
 SKUS, LOCATIONS = ("A", "B"), ("main", "back")
@@ -45,7 +49,7 @@ class Shop:
         store.receive([Line(sku, PLENTY, location) for sku, location in LEVELS])
 
     def book(self, command: Callable[..., object], *arguments: Any, **options: Any) -> None:
-        """Book a real movement, either now or later."""
+        """Enter a movement or a count, either now or later."""
         entry = partial(command, *arguments, **options)
         if self.random.random() < 0.5:
             entry()
@@ -76,6 +80,32 @@ class Shop:
             seq, (sku, _) = self.sales.pop()
             self.shelf[sku, key[1]] += 1
             self.book(self.store.reverse, seq, {sku: 1}, location=key[1])
+
+    def exchange(self, key: Key, quantity: int) -> None:
+        def enter(**options: Any) -> None:
+            back = calls.reverse(seq, {old[0]: 1}, **options)
+            out = calls.ship({key[0]: 1}, location=key[1], **options)
+            self.sales.append((self.store.execute([back, out]).seq, key))
+
+        if self.sales:
+            seq, old = self.sales.pop()
+            self.shelf[old] += 1
+            self.shelf[key] -= 1
+            self.book(enter)
+
+    def take_back_by_mistake(self, key: Key, quantity: int) -> None:
+        def enter(**options: Any) -> None:
+            how = self.random.choice([{}, {"restock": False}, {"location": key[1]}])
+            receipt = self.store.reverse(sale[0], {sale[1][0]: 1}, **how, **options)
+            self.paperwork.append(partial(correct, receipt.seq))
+
+        def correct(seq: int) -> None:
+            self.store.reverse(seq)
+            self.sales.append(sale)
+
+        if self.sales:
+            sale = self.sales.pop()
+            self.book(enter)
 
     def write_off(self, key: Key, quantity: int) -> None:
         self.shelf[key] -= quantity
@@ -122,16 +152,46 @@ class Shop:
         if self.paperwork:
             self.paperwork.pop(self.random.randrange(len(self.paperwork)))()
 
+    def count(self, key: Key, quantity: int, **options: Any) -> int:
+        """Enter a count in either way, and return the seq at which it was applied."""
+        sku, location = key
+        if self.random.random() < 0.5:
+            options |= {"location": location, "force": True, "reason": "count"}
+            return self.store.set_on_hand(sku, quantity, **options).seq
+        stocktake = self.store.open_count(location=location)
+        self.store.record_count(stocktake, {sku: quantity}, **options)
+        return self.store.apply_count(stocktake).seq
+
     def spot_check(self, key: Key, quantity: int) -> None:
-        self.store.set_on_hand(key[0], self.shelf[key], location=key[1], force=True, reason="count")
+        self.book(self.count, key, self.shelf[key])
+        self.noticed(key, self.clock.now_us)
+
+    def reverse_later(self, seq: int, times: int) -> None:
+        """Reverse a command, then that reversal, and so on."""
+        if times:
+            self.paperwork.append(
+                lambda: self.reverse_later(self.store.reverse(seq).seq, times - 1)
+            )
+
+    def miscount(self, key: Key, quantity: int) -> None:
+        wrong, times = self.shelf[key] + quantity - 5, self.random.choice([1, 1, 1, 3])
+        self.book(lambda **options: self.reverse_later(self.count(key, wrong, **options), times))
+
+    def doubt_a_count(self, key: Key, quantity: int) -> None:
+        right = self.shelf[key]
+        self.book(lambda **options: self.reverse_later(self.count(key, right, **options), 2))
         self.noticed(key, self.clock.now_us)
 
     def record(self, key: Key, quantity: int) -> None:
-        sku, location = key
-        here = [number for number, count in self.counts.items() if count[0] == location]
-        number = self.random.choice([*here, None]) or self.store.open_count(location=location).id
-        self.store.record_count(number, {sku: self.shelf[key]})
-        self.counts.setdefault(number, (location, {}))[1][sku] = self.clock.now_us
+        (sku, location), counted, time_us = key, self.shelf[key], self.clock.now_us
+
+        def enter(**options: Any) -> None:
+            here = [number for number, count in self.counts.items() if count[0] == location]
+            number = self.random.choice([*here, 0]) or self.store.open_count(location=location).id
+            self.store.record_count(number, {sku: counted}, **options)
+            self.counts.setdefault(number, (location, {}))[1][sku] = time_us
+
+        self.book(enter)
 
     def apply(self, *_: object) -> None:
         if self.counts:
@@ -146,11 +206,13 @@ class Shop:
 
     def run(self, steps: int) -> None:
         actions = Counter(
-            {self.record: 5, self.apply: 2, self.do_paperwork: 3, self.steal: 2, self.sell: 2}
+            {self.record: 3, self.apply: 2, self.do_paperwork: 7, self.steal: 2, self.sell: 2}
         )
         actions.update([self.deliver, self.take_back, self.write_off, self.transfer, self.reserve])
         actions.update([self.ship_half_an_order, self.cancel_half_an_order])
         actions.update([self.make_a_mistake, self.make_a_mistake, self.spot_check])
+        actions.update([self.exchange, self.take_back_by_mistake, self.doubt_a_count])
+        actions.update([self.miscount, self.miscount])
         choices = list(actions.elements())
         while steps > 0 or self.paperwork or self.counts:
             self.clock.now_us += STEP_US
@@ -164,9 +226,24 @@ def test_books_end_at_the_shelf_plus_the_thefts_that_no_count_has_seen(seed: int
     clock = Clock()
     with InventoryStore(clock=clock) as store:
         shop = Shop(seed, store, clock)
-        shop.run(80)
+        shop.run(shop.random.choice([20, 40, 80]))  # A late count would hide earlier faults.
         assert {key: store.level(*key).on_hand for key in LEVELS} == {
             key: shop.shelf[key] + sum(quantity for _, quantity in shop.unnoticed[key])
             for key in LEVELS
         }
         assert store.machine.problems() == []
+
+
+if __name__ == "__main__":
+    first, histories = map(int, sys.argv[1:])
+    results: Counter[str] = Counter()
+    for each in range(first, first + histories):
+        try:
+            test_books_end_at_the_shelf_plus_the_thefts_that_no_count_has_seen(each)
+            results["right"] += 1
+        except AssertionError:
+            results["wrong"] += 1
+        except DistinvError as error:
+            results[f"rejected with {error.code}"] += 1
+    print(dict(results))
+    sys.exit(results["right"] != histories)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from distinv import InventoryStore, Line, calls
+from distinv import InventoryStore, Line, QuantityExceeded, calls
 from distinv.credentials import RIGHTS, make_claims
 from distinv.inventory.protocol.commands import decode_command_untrusted
 
@@ -60,7 +60,6 @@ def test_sell_is_not_enough_to_reverse_anything_else(shop: InventoryStore) -> No
         calls.set_on_hand("MUG", 9, force=True),
         calls.transfer(ONE, "main", "north"),
         calls.execute([calls.record_count(COUNT, {"MUG": 9}), calls.apply_count(COUNT)]),
-        calls.execute([calls.ship(ONE), calls.adjust({"MUG": -1})]),
         calls.reverse(sale),
         calls.reserve(ONE),
     ]
@@ -68,6 +67,14 @@ def test_sell_is_not_enough_to_reverse_anything_else(shop: InventoryStore) -> No
         for call in reversals(seq):
             assert "needs the 'count' right" in denial(shop, call, "sell")
     assert denial(shop, calls.execute([calls.reverse(sale), calls.adjust(ONE)]), "sell")
+
+
+def test_sell_is_enough_for_only_the_shipped_units_of_a_mixed_command(shop):
+    mixed = shop.execute([calls.ship(ONE), calls.adjust({"MUG": -1})]).seq
+    assert "needs the 'count' right" in denial(shop, calls.reverse(mixed), "sell")
+    assert denial(shop, calls.reverse(mixed, ONE), "sell") == ""
+    with pytest.raises(QuantityExceeded):
+        shop.reverse(mixed, {"MUG": 2})
 
 
 @pytest.mark.parametrize(

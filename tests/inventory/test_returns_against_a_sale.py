@@ -137,6 +137,6 @@ def test_right_to_sell_is_enough_only_for_a_sale(
     sale = shop.purchase({"A": 1}).seq
     assert denial(sale) == denial(shop.fulfill(shop.reserve({"A": 1})).version) == ""
     assert "not at main" in denial(sale, locations=["back"])
-    mixed = shop.execute([calls.purchase({"A": 1}), calls.adjust("B", -1)]).seq
+    mixed = shop.execute([calls.purchase({"B": 1}), calls.adjust("A", -1)]).seq
     for seq in (mixed, shop.receive({"A": 1}).seq, shop.reverse(sale).seq, shop.seq + 1):
         assert "'count' right" in denial(seq)

@@ -1,7 +1,6 @@
 """Movements that are booked after a physical count, although they happened before it.
 
-Invariant: `on_hand` is the level's last applied count plus the movements that happened after that
-count. The same would hold for each line of an open stocktake if it were applied.
+This keeps the invariant of `counting` for ordinary movements, without reading the history.
 
 A count has already seen the effect of every movement that happened before it. If the count has been
 applied, such a *late* movement is recorded together with an opposite correction. If the count is a
@@ -12,7 +11,8 @@ line's variance no longer includes it.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -21,12 +21,11 @@ from msgspec.structs import replace
 from distinv.config import SECOND
 from distinv.inventory.apply.transaction import OperationRejected, Transaction, check_overflow
 from distinv.inventory.protocol.commands import NO_METADATA, Kind, Metadata
-from distinv.inventory.protocol.history import Subject
+from distinv.inventory.protocol.history import LastCount, Subject
 from distinv.inventory.protocol.outcomes import CountLineRow, CountRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
 from distinv.inventory.state.horizon import NEVER
-from distinv.inventory.state.side_tables import LastCount
 from distinv.inventory.state.tables import Shift
 from distinv.wire.versions import Since
 
@@ -95,6 +94,8 @@ class Timing:
         about: Metadata,
         shifts: Sequence[Shift],
         change: Callable[[], Subject | None] = lambda: None,
+        *,
+        is_return: bool = False,
     ) -> None:
         """Like `Transaction.record`, but with the corrections that late movements need.
 
@@ -104,13 +105,13 @@ class Timing:
         transaction, moment_of = self._transaction, self._moment_of
         if moment_of is None:
             transaction.record(kind, about, shifts, change())
+            transaction.annotate((), is_return)
             return
         moves = {cell: delta for cell, delta, _, _ in shifts if delta}
         counted = {cell: moves.pop(cell) for cell in list(moves) if self.is_counted(cell)}
-        # This order keeps `on_hand` from falling below its final value.
-        self._correct(about, [(cell, delta) for cell, delta in counted.items() if delta < 0])
-        transaction.record(kind, about, shifts, change())
-        self._correct(about, [(cell, delta) for cell, delta in counted.items() if delta > 0])
+        with already_counted(transaction, about, counted):
+            transaction.record(kind, about, shifts, change())
+            transaction.annotate((), is_return)
 
         def revise(cell: LevelCell, line: CountLineRow) -> CountLineRow:
             is_late = moment_of(cell).precedes(line)
@@ -118,18 +119,31 @@ class Timing:
 
         revise_open_lines(transaction, moves, revise)
 
-    def _correct(self, about: Metadata, counted: list[tuple[LevelCell, int]]) -> None:
-        if not counted:
-            return
-        transaction = self._transaction
-        for cell, delta in counted:
-            check_overflow(transaction, cell, -delta)
-        transaction.already_counted += tuple([(*key_of(cell), delta) for cell, delta in counted])
-        transaction.record(
-            Kind.ALREADY_COUNTED,
-            Metadata("", about.reference, "", about.occurred),
-            [(cell, -delta, 0, 0) for cell, delta in counted],
-        )
+
+@contextmanager
+def already_counted(
+    transaction: Transaction, about: Metadata, counted: Mapping[LevelCell, int]
+) -> Iterator[None]:
+    """Cancel these parts of the changes that the block records."""
+    # This order keeps `on_hand` from falling below its final value.
+    _cancel(transaction, about, [(cell, delta) for cell, delta in counted.items() if delta < 0])
+    yield
+    _cancel(transaction, about, [(cell, delta) for cell, delta in counted.items() if delta > 0])
+
+
+def _cancel(
+    transaction: Transaction, about: Metadata, counted: list[tuple[LevelCell, int]]
+) -> None:
+    if not counted:
+        return
+    for cell, delta in counted:
+        check_overflow(transaction, cell, -delta)
+    transaction.already_counted += tuple([(*key_of(cell), delta) for cell, delta in counted])
+    transaction.record(
+        Kind.ALREADY_COUNTED,
+        Metadata("", about.reference, "", about.occurred),
+        [(cell, -delta, 0, 0) for cell, delta in counted],
+    )
 
 
 def key_of(cell: LevelCell) -> tuple[str, str]:
@@ -138,25 +152,8 @@ def key_of(cell: LevelCell) -> tuple[str, str]:
 
 def count_time(transaction: Transaction, about: Metadata) -> int:
     """Return the time of a physical count, which cannot lie in the future."""
-    at = about.occurred_at_us
-    return transaction.time_us if at is None else min(at, transaction.time_us)
-
-
-def mark_counted(transaction: Transaction, cell: LevelCell, seq: int, time_us: int) -> None:
-    """Remember that the count recorded at `seq` has been applied to a level."""
-    last_counts, key = transaction.tables.last_counts, key_of(cell)
-    before = last_counts.get(key)
-    transaction.add_undo(last_counts.put, key, before)
-    last_counts.put(key, LastCount(seq, time_us, transaction.seq).after(before))
-
-
-def withdraw_counts(transaction: Transaction, cells: Iterable[LevelCell], applied_seq: int) -> None:
-    """Fall back to the earlier counts, because the command at `applied_seq` is reversed."""
-    last_counts = transaction.tables.last_counts
-    for key in map(key_of, cells) if transaction.protocol >= Since.ORDERS else ():
-        if (before := last_counts.get(key)) is not None and before.applied_seq == applied_seq:
-            transaction.add_undo(last_counts.put, key, before)
-            last_counts.put(key, before.earlier())
+    at = about.occurred if transaction.protocol >= Since.ONE_COUNT_RULE else about.occurred_at_us
+    return min(at, transaction.time_us) if isinstance(at, int) else transaction.time_us
 
 
 def expecting_more(transaction: Transaction, line: CountLineRow, delta: int) -> CountLineRow:
@@ -168,8 +165,10 @@ def revise_open_lines(
     transaction: Transaction,
     cells: Iterable[LevelCell],
     revise: Callable[[LevelCell, CountLineRow], CountLineRow],
+    *,
+    with_superseded: bool = False,
 ) -> None:
-    """Revise the lines that open stocktakes have for these levels, unless they are superseded."""
+    """Revise the lines that open stocktakes have for these levels."""
     counts, room = transaction.tables.counts, 10 * transaction.limits.lines_per_command
     if not counts.live or transaction.protocol < Since.ORDERS:
         return
@@ -182,7 +181,7 @@ def revise_open_lines(
         revised = {
             at: new
             for at in _positions(row, by_sku)
-            if not (old := row.lines[at]).superseded
+            if (not (old := row.lines[at]).superseded or with_superseded)
             and (new := revise(by_sku[old.sku], old)) != old
         }
         if not revised:

@@ -9,7 +9,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from distinv.inventory.apply.late import Timing, count_time, mark_counted, revise_open_lines
+from distinv.inventory.apply import counting, protocol_3
+from distinv.inventory.apply.late import Timing, count_time, revise_open_lines
+from distinv.inventory.apply.timeline import Count
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -92,14 +94,26 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
         raise _stale(Reason.LEVEL_VERSION, cell, cell.version, operation.if_version)
     if operation.if_on_hand is not None and operation.if_on_hand != cell.on_hand:
         raise _stale(Reason.LEVEL_ON_HAND, cell, cell.on_hand, operation.if_on_hand)
+    if operation.about.reason == "count" and transaction.protocol >= Since.ONE_COUNT_RULE:
+        _count(transaction, operation, cell)
+        return
     delta = operation.quantity - cell.on_hand
     check_available([(cell, -delta)])
     counted = None
     if operation.about.reason == "count" and transaction.protocol >= Since.ORDERS:
         counted = Counted(count_time(transaction, operation.about))
-        mark_counted(transaction, cell, transaction.seq, counted.time_us)
+        protocol_3.mark_counted(transaction, cell, transaction.seq, counted.time_us)
     transaction.record(operation.kind, operation.about, [(cell, delta, 0, 0)], counted)
     revise_open_lines(transaction, [cell], lambda _, line: replace(line, superseded=True))
+
+
+def _count(transaction: Transaction, operation: SetOnHand, cell: LevelCell) -> None:
+    time_us = count_time(transaction, operation.about)
+    count = Count(time_us, transaction.seq, transaction.seq, operation.quantity)
+    change = counting.counted(transaction, cell, count, counting.variance(transaction, cell, count))
+    check_available([(cell, -change.delta)])
+    check_overflow(transaction, cell, change.delta)
+    counting.record(transaction, operation, Counted(time_us), {cell: change}, operation.quantity)
 
 
 @applies(Transfer)

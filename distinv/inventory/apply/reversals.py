@@ -1,25 +1,31 @@
 """Reversal of an earlier command, as a whole or in parts.
 
-Invariant: at each level, the reversals of a command add up to at most what that command moved.
-
 A reversal is either a *return*, in which goods really move, or a *correction* of an entry that was
 wrong from the start. A correction takes effect at the moment of that entry, so a later physical
-count already contains it; see `late`.
+count already contains it; see `counting`. `allowances` limits the quantities.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import TypeAlias
+
 from msgspec.structs import replace
 
+from distinv.inventory.apply import counting, protocol_3
+from distinv.inventory.apply.allowances import Allowance, Totals
 from distinv.inventory.apply.amounts import (
     Amounts,
-    added,
-    amounts_of,
     check_within,
-    lines_of,
     spread,
 )
-from distinv.inventory.apply.late import Moment, Timing, key_of, late_time, withdraw_counts
+from distinv.inventory.apply.late import (
+    Timing,
+    already_counted,
+    key_of,
+)
+from distinv.inventory.apply.timeline import Booking, Timeline
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -27,7 +33,7 @@ from distinv.inventory.apply.transaction import (
     check_available,
     check_overflow,
 )
-from distinv.inventory.apply.units import check_reversible
+from distinv.inventory.apply.units import check_reversible, has_kept_unit
 from distinv.inventory.protocol.commands import (
     Kind,
     LineRow,
@@ -38,18 +44,21 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.history import (
     NON_MOVING_KINDS,
-    PartlyReversed,
+    RETURNED,
+    SALE_KINDS,
     Record,
-    Reversed,
+    Subject,
+    is_count,
     is_sale,
+    takes_back,
 )
+from distinv.inventory.protocol.outcomes import Shortages
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
-from distinv.inventory.state.horizon import NEVER
+from distinv.inventory.state.tables import Shift
 from distinv.wire.versions import Since
 
-RETURNED = "returned"
-"""The reason that marks a reversal as a return."""
+Deltas: TypeAlias = dict[LevelCell, int]
 
 
 @applies(Reverse)
@@ -60,40 +69,123 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
 @applies(ReverseLines)
 def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
     record, tables = _reversible(transaction, operation.seq), transaction.tables
-    moved, is_new = _moved(record), transaction.protocol >= Since.ORDERS
-    if not moved:
+    is_new = transaction.protocol >= Since.ONE_COUNT_RULE
+    of_sale = takes_back(operation, record) if is_new else is_sale(record)
+    allowance = Allowance(transaction, record)
+    if not allowance.lines:
         raise OperationRejected(Reason.MOVED_NOTHING, record.seq)
-    done = amounts_of(tables.partial_reversals.get(record.seq)) if is_new else {}
-    about, is_return = (
-        _classify(record, operation, bool(done)) if is_new else (operation.about, False)
-    )
-    transaction.weight += len(moved) // 4 if operation.lines else 0
-    left = {key: abs(delta) - done.get(key, 0) for key, delta in moved.items()}
-    wanted = _wanted(record, operation.lines, moved, left) if operation.lines else left
-    changes: dict[LevelCell, int] = {}
-    for sku, location, quantity in lines_of(wanted):
-        cell = tables.level(sku, operation.destination or location)
-        delta = -quantity if moved[sku, location] > 0 else quantity
-        changes[cell] = changes.get(cell, 0) + (delta if operation.restock else 0)
-    check_reversible(transaction, record, [cell.item for cell in changes])
-    withdraw_counts(transaction, changes, record.seq)
-    timing = Timing.of(transaction, about) if is_return else _timing_of(transaction, record, about)
-    check_available(timing.uncounted([(cell, -delta) for cell, delta in changes.items()]))
-    for cell, delta in changes.items():
+    if is_new and of_sale:
+        _withdraw_correction(transaction, operation, allowance)
+    done = allowance.done(transaction.seq)
+    if not any((left := allowance.left(done)).values()):
+        by_seq = tables.ledger.reverser_of(record.seq) or 0
+        raise OperationRejected(Reason.ALREADY_REVERSED, record.seq, by_seq)
+    about, is_return = operation.about, False
+    if transaction.protocol >= Since.ORDERS:
+        about, is_return = _classify(record, operation, of_sale=of_sale, has_parts=bool(done))
+    transaction.weight += len(left) // 4 if operation.lines else 0
+    wanted = _wanted(allowance, operation.lines, left, of_sale=of_sale)
+    deltas = _deltas(transaction, operation, allowance, wanted)
+    total = done | {key: done.get(key, 0) + units for key, units in wanted.items()}
+    store = partial(allowance.store, total)
+    is_movement = is_return or isinstance(about.occurred, NeverLate)
+    has_counts = not of_sale and any(each.recounts or is_count(each) for each in record.effects)
+    if is_new and (has_counts or not is_movement):
+        _correct(transaction, record, about, deltas, store, has_counts=has_counts)
+    else:
+        if not is_new:
+            protocol_3.withdraw_counts(transaction, deltas, record.seq)
+        timing = Timing.of(transaction, about)
+        if not is_movement:
+            timing = protocol_3.timing_of(transaction, record)
+        _check(transaction, deltas, timing.uncounted(deltas.items()))
+        is_marked = is_new and is_return and about.reason != RETURNED
+        timing.record(Kind.REVERSE, about, _shifts(deltas), store, is_return=is_marked)
+    for subject in allowance.give_back(done, total) if is_new else ():
+        transaction.record(Kind.REVERSE, about, subject=subject)
+
+
+def _correct(
+    transaction: Transaction,
+    record: Record,
+    about: Metadata,
+    deltas: Deltas,
+    store: Callable[[], Subject],
+    *,
+    has_counts: bool,
+) -> None:
+    """Book a correction, so that the levels are as if the mistake had never been entered."""
+    timeline, mistake = Timeline.of(transaction), Booking(record)
+    changes: dict[LevelCell, counting.Change] = {}
+    for cell, delta in deltas.items():
+        events = timeline.correction(mistake, key_of(cell), delta)
+        changes[cell] = counting.resolve(transaction, cell, events)
+        if changes[cell].is_overwritten:
+            raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
+    _check(transaction, deltas, [(cell, change.delta) for cell, change in changes.items()])
+    counted = {cell: deltas[cell] - change.delta for cell, change in changes.items()}
+    with already_counted(transaction, about, counted):
+        transaction.record(Kind.REVERSE, about, _shifts(deltas), store())
+        if has_counts or any(each.count for change in changes.values() for each in change.events):
+            transaction.annotate(counting.store_counts(transaction, changes))
+    counting.update_open_lines(transaction, changes)
+
+
+def _withdraw_correction(
+    transaction: Transaction, operation: ReverseLines, sale: Allowance
+) -> None:
+    """Let a return replace a plain `reverse(seq)` that restocked nothing because of a count."""
+    ledger = transaction.tables.ledger
+    by_seq = operation.about.reason == RETURNED and ledger.reverser_of(sale.record.seq)
+    if not by_seq or any(sale.left(sale.done(transaction.seq)).values()):
+        return
+    if (
+        is_sale(sale.record)
+        and (record := ledger.record(by_seq))
+        and not ledger.reverser_of(by_seq)
+    ):
+        moves = [each for each in record.effects if each.kind not in NON_MOVING_KINDS]
+        kinds = [each.kind for each in moves]
+        if kinds == [Kind.REVERSE, Kind.ALREADY_COUNTED] and not moves[0].about.reason:
+            about = Metadata("", moves[0].about.reference)
+            _reverse_lines(transaction, ReverseLines(by_seq, operation.lines, about=about))
+
+
+def _check(
+    transaction: Transaction, deltas: Deltas, changes: Collection[tuple[LevelCell, int]]
+) -> None:
+    """Reject the command unless the booked `deltas` and the actual `changes` are possible."""
+    check_available([(cell, -delta) for cell, delta in changes])
+    for cell, delta in [*deltas.items(), *changes]:
         check_overflow(transaction, cell, delta)
-    is_whole = all(wanted.get(key, 0) == quantity for key, quantity in left.items())
-    total = None if is_whole else added(done, wanted)
-    shifts = [(cell, delta, 0, 0) for cell, delta in changes.items()]
-    timing.record(operation.kind, about, shifts, lambda: _remember(transaction, record.seq, total))
 
 
-def _classify(record: Record, operation: ReverseLines, has_parts: bool) -> tuple[Metadata, bool]:
+def _shifts(deltas: Deltas) -> list[Shift]:
+    return [(cell, delta, 0, 0) for cell, delta in deltas.items()]
+
+
+def _deltas(
+    transaction: Transaction, operation: ReverseLines, allowance: Allowance, wanted: Totals
+) -> Deltas:
+    """Return the change to book at each level."""
+    tables, record = transaction.tables, allowance.record
+    deltas: Deltas = {}
+    for key, units in wanted.items():
+        sku, location, direction = *key[:2], allowance.lines[key].direction
+        # A line that changed nothing must not prevent the reversal of the others.
+        if direction or (tables.find_location(location) and has_kept_unit(tables, sku, record.seq)):
+            cell = tables.level(sku, operation.destination or location)
+            deltas[cell] = deltas.get(cell, 0) - direction * units * operation.restock
+    check_reversible(transaction, record, [cell.item for cell in deltas])
+    return deltas
+
+
+def _classify(
+    record: Record, operation: ReverseLines, *, of_sale: bool, has_parts: bool
+) -> tuple[Metadata, bool]:
     """Return a reversal's metadata with defaults filled in, and whether it is a return."""
-    about, is_elsewhere = (
-        operation.about,
-        operation.destination is not None or not operation.restock,
-    )
-    if not is_sale(record):
+    about, is_elsewhere = operation.about, operation.is_elsewhere
+    if not of_sale:
         if is_elsewhere:
             raise OperationRejected(Reason.NOT_A_SALE, record.seq)
         return about, about.reason == RETURNED
@@ -104,8 +196,29 @@ def _classify(record: Record, operation: ReverseLines, has_parts: bool) -> tuple
     return about, is_elsewhere or about.reason not in ("", ReverseLines.reason)
 
 
+def _wanted(
+    allowance: Allowance, lines: tuple[LineRow, ...], left: Totals, *, of_sale: bool
+) -> Totals:
+    """Return the units to reverse of each line, or reject the command if too few are left."""
+    record, moved = allowance.record, allowance.lines
+    keys = [key for key in left if moved[key].is_shipped or not of_sale]
+    if not lines:
+        if wanted := {key: left[key] for key in keys if left[key]}:
+            return wanted
+        raise OperationRejected(Reason.NOT_RETURNABLE, record.seq, detail=Shortages(()))
+    is_transfer = not of_sale and any(effect.kind == Kind.TRANSFER for effect in record.effects)
+    if is_transfer and any(line.location is not None for line in lines):
+        raise OperationRejected(Reason.TRANSFER_LINE)
+    # Where a level has two lines, the one that was not shipped comes last.
+    by_level = {key[:2]: key for key in keys}
+    directions = {level: moved[key].direction for level, key in by_level.items()}
+    units = {level: left[key] for level, key in by_level.items()}
+    matched = _matched(record.seq, lines, directions, units)
+    return {by_level[level]: quantity for level, quantity in matched.items()}
+
+
 def _reversible(transaction: Transaction, seq: int) -> Record:
-    """Return the record of a command that has not been reversed in full, or reject the command."""
+    """Return the record of a command that can be reversed, or reject the command."""
     ledger = transaction.tables.ledger
     if seq <= ledger.horizon.seq:
         raise OperationRejected(Reason.SEQ_ARCHIVED, seq, ledger.horizon.seq)
@@ -115,30 +228,15 @@ def _reversible(transaction: Transaction, seq: int) -> Record:
     record = ledger.record(seq) if seq < transaction.seq else None
     if record is None:
         raise OperationRejected(Reason.NOT_ACCEPTED, seq)
-    if (by := ledger.reverser_of(seq)) is not None:
-        raise OperationRejected(Reason.ALREADY_REVERSED, seq, by)
     return record
 
 
-def _moved(record: Record) -> Amounts:
-    """Return the signed quantities that a command's operations moved, leaving out zeros."""
-    sums: Amounts = {}
-    for effect in record.effects:
-        for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
-            key = line.sku, line.location
-            sums[key] = sums.get(key, 0) + line.delta
-    return {key: delta for key, delta in sums.items() if delta}
-
-
-def _wanted(record: Record, lines: tuple[LineRow, ...], moved: Amounts, left: Amounts) -> Amounts:
+def _matched(seq: int, lines: tuple[LineRow, ...], moved: Amounts, left: Amounts) -> Amounts:
     """Return the units to reverse at each level, or reject the command if too few are left.
 
     A line without a location applies both to the units that left and to those that arrived, so that
     a part of a transfer is reversed at both ends.
     """
-    is_transfer = any(effect.kind == Kind.TRANSFER for effect in record.effects)
-    if is_transfer and any(line.location is not None for line in lines):
-        raise OperationRejected(Reason.TRANSFER_LINE)
     wanted: Amounts = {}
     unmatched = set(range(len(lines)))
     default_location = next(iter(moved))[1]
@@ -149,51 +247,11 @@ def _wanted(record: Record, lines: tuple[LineRow, ...], moved: Amounts, left: Am
         unmatched -= own.keys()
         wanted |= spread(own.values(), side, default_location)
     wanted |= spread([lines[at] for at in sorted(unmatched)], {}, default_location)
-    check_within(wanted, left, Reason.NOT_RETURNABLE, record.seq)
+    check_within(wanted, left, Reason.NOT_RETURNABLE, seq)
     return wanted
-
-
-def _timing_of(transaction: Transaction, record: Record, about: Metadata) -> Timing:
-    """Return the timing of a correction, which is that of the command that it corrects."""
-    if isinstance(about.occurred, NeverLate):
-        return Timing(transaction, None)
-    moments = {
-        (line.sku, line.location): Moment(
-            record.seq,
-            late_time(effect.about, record.time_us) if effect.kind in _DATED else NEVER,
-            is_stocktake=effect.kind == Kind.APPLY_COUNT,
-        )
-        for effect in record.effects
-        if effect.kind not in NON_MOVING_KINDS and effect.kind != Kind.ALREADY_COUNTED
-        for line in effect.lines
-    }
-    for effect in record.effects:
-        if effect.kind == Kind.ALREADY_COUNTED:  # The entry never moved these levels.
-            moments |= {(line.sku, line.location): Moment(-1, NEVER) for line in effect.lines}
-    return Timing(transaction, lambda cell: moments[key_of(cell)])
-
-
-_DATED = (Kind.RECEIVE, Kind.SHIP, Kind.ADJUST, Kind.TRANSFER, Kind.FULFILL, Kind.REVERSE)
-"""The kinds of movements that can be late."""
 
 
 def _reference_of(record: Record) -> str:
     """Return the reference of a sale, or "" if its operations have different references."""
-    kinds = Kind.SHIP, Kind.FULFILL
-    references = {each.about.reference for each in record.effects if each.kind in kinds}
+    references = {each.about.reference for each in record.effects if each.kind in SALE_KINDS}
     return references.pop() if len(references) == 1 else ""
-
-
-def _remember(
-    transaction: Transaction, seq: int, done: Amounts | None
-) -> Reversed | PartlyReversed:
-    """Store how much of a command has been reversed. `done` is None if nothing is left."""
-    tables = transaction.tables
-    if done is None:
-        transaction.add_undo(tables.ledger.unmark_reversed, seq)
-        tables.ledger.mark_reversed(seq, transaction.seq)
-        return Reversed(seq)
-    lines = lines_of(done)
-    before = tables.partial_reversals.put(seq, transaction.seq, lines)
-    transaction.add_undo(tables.partial_reversals.put, seq, transaction.seq, before)
-    return PartlyReversed(seq, lines)

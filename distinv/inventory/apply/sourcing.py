@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from distinv.inventory.apply.holds import create
-from distinv.inventory.apply.late import Timing
+from distinv.inventory.apply.late import Timing, key_of
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -17,6 +17,7 @@ from distinv.inventory.protocol.commands import ReserveFrom, ShipFrom
 from distinv.inventory.protocol.outcomes import ShortageRow, State
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import COUNT_MAX, LevelCell
+from distinv.wire.versions import Since
 
 _NAMED_LOCATIONS = 8
 """Maximum number of locations that a shortage names."""
@@ -67,13 +68,27 @@ def _allocate(
             return max(0, supply(cell) - taken.get(cell, 0))
 
         chosen = _choose(wanted, sellable, sourcing.split, offer)
+        named = dict(taken)
         short += _take(transaction, wanted, chosen, _label(chosen or names), offer, taken)
+        for cell in taken if transaction.protocol >= Since.ONE_COUNT_RULE else ():
+            if taken[cell] != named.get(cell) and timing.is_counted(cell):
+                _check_certain(transaction, cell, sellable, timing)
     if short:
         raise shortage_rejection(short)
     if len(taken) > transaction.limits.lines_per_command:
         limit = transaction.limits.lines_per_command
         raise OperationRejected(Reason.TOO_MANY_LINES, limit, len(taken))
     return taken
+
+
+def _check_certain(
+    transaction: Transaction, cell: LevelCell, names: list[str], timing: Timing
+) -> None:
+    """Reject a late sale from a counted level if it may have left from an uncounted one."""
+    for name in names:
+        other = transaction.tables.level(cell.item.sku, name)
+        if other.on_hand and not timing.is_counted(other):
+            raise OperationRejected(Reason.LOCATION_UNCERTAIN, *key_of(cell), name)
 
 
 def _choose(

@@ -1,12 +1,7 @@
 """Stocktake operations.
 
-Each counted quantity is compared with the stock that was on hand when the quantity was recorded,
-and only the difference is applied. Sales, receipts and transfers between counting and applying are
-therefore preserved, and the shop can stay open during a stocktake.
-
-A difference must be applied only once, even if several stocktakes have found it. Applying a line
-therefore supersedes the lines that other open stocktakes recorded earlier for its level, and
-changes `expected` in those that they recorded later. See also `late`.
+Each counted quantity is compared with the stock at the time of the count, and only the difference
+is applied, so the shop can stay open. `counting` keeps that difference current until then.
 """
 
 from __future__ import annotations
@@ -16,14 +11,13 @@ from typing import Any
 
 import msgspec
 
+from distinv.inventory.apply import counting, protocol_3
 from distinv.inventory.apply.holds import release
 from distinv.inventory.apply.late import (
     Timing,
     count_time,
-    expecting_more,
-    mark_counted,
-    revise_open_lines,
 )
+from distinv.inventory.apply.timeline import Count
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -94,9 +88,11 @@ def _record_count(transaction: Transaction, operation: RecordCount | AddToCount)
             lines[sku] = _added(transaction, line_so_far, cell, quantity)
         else:
             measure = measure_of(transaction, cell.item)
-            lines[sku] = CountLineRow(
-                sku, quantity, cell.on_hand, measure, *moment, superseded=timing.is_counted(cell)
-            )
+            new = CountLineRow(sku, quantity, cell.on_hand, measure, *moment)
+            if transaction.protocol >= Since.ONE_COUNT_RULE:
+                lines[sku] = counting.compared(transaction, cell, new)
+            else:
+                lines[sku] = msgspec.structs.replace(new, superseded=timing.is_counted(cell))
     together = recorded | lines
     if len(together) > transaction.limits.lines_per_command:
         raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)
@@ -170,27 +166,35 @@ def _apply_count(transaction: Transaction, operation: ApplyCount | ApplyCountIfU
     shifts = [(cell, delta, 0, 0) for cell, delta in changes]
     superseded = tuple([line for line in row.lines if line.superseded])
     subject = msgspec.structs.replace(ended, lines=superseded)
-    transaction.record(operation.kind, operation.about, shifts, subject)
-    _settle(transaction, applied)
+    if transaction.protocol < Since.ONE_COUNT_RULE:
+        transaction.record(operation.kind, operation.about, shifts, subject)
+        protocol_3.settle(transaction, applied)
+        return
+    applied |= _outdated(transaction, row)
+    results = {cell: _change_of(transaction, cell, line) for cell, line in applied.items()}
+    counting.record(transaction, operation, subject, results)
 
 
 applies(ApplyCount)(_apply_count)
 applies(ApplyCountIfUnchanged)(_apply_count)
 
 
-def _settle(transaction: Transaction, applied: dict[LevelCell, CountLineRow]) -> None:
-    """Make applied lines the last counts of their levels, and revise other open stocktakes."""
-    for cell, line in applied.items():
-        if line.seq:
-            mark_counted(transaction, cell, line.seq, line.time_us)
+def _outdated(transaction: Transaction, row: CountRow) -> dict[LevelCell, CountLineRow]:
+    """Return the superseded lines that would apply if their successor were reversed."""
+    tables, found = transaction.tables, {}
+    for line in row.lines if tables.find_location(row.location) else ():
+        if line.superseded and line.seq and (item := tables.find_item(line.sku)):
+            last = tables.last_counts.get((line.sku, row.location))
+            is_tied = last and (line.time_us, line.seq) == (last.time_us, last.seq)
+            if not is_tied and line.measure == measure_of(transaction, item):
+                found[tables.level(line.sku, row.location)] = line
+    return found
 
-    def revise(cell: LevelCell, other: CountLineRow) -> CountLineRow:
-        line = applied[cell]
-        if other.seq < line.seq:
-            return msgspec.structs.replace(other, superseded=True)
-        return expecting_more(transaction, other, line.counted - line.expected)
 
-    revise_open_lines(transaction, applied, revise)
+def _change_of(transaction: Transaction, cell: LevelCell, line: CountLineRow) -> counting.Change:
+    count = Count(line.time_us, line.seq, transaction.seq, line.counted)
+    delta = None if line.superseded else line.counted - line.expected
+    return counting.counted(transaction, cell, count, delta)
 
 
 def _check_committed(transaction: Transaction, changes: list[tuple[LevelCell, int]]) -> None:

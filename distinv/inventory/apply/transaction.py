@@ -17,7 +17,7 @@ import msgspec
 from distinv.config import Limits
 from distinv.inventory.protocol.commands import Metadata, Operation
 from distinv.inventory.protocol.compatibility import in_protocol_2
-from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Subject
+from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Recount, Subject
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     Detail,
@@ -74,6 +74,8 @@ class Transaction(msgspec.Struct):
     already_counted: tuple[tuple[str, str, int], ...] = ()
     changes: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
     """The undo log, which is kept only if the transaction is `undoable`."""
+    timeline: object = None
+    """The `Timeline` of a command that has read the history."""
 
     def undo(self) -> None:
         """Roll back every operation applied so far."""
@@ -118,6 +120,11 @@ class Transaction(msgspec.Struct):
         if isinstance(subject, ReservationRow | CountRow):
             self.subjects.append(subject)
             self.weight += len(subject.lines)
+
+    def annotate(self, recounts: tuple[Recount, ...], is_return: bool = False) -> None:
+        """Set the fields of protocol 4 in the last effect, which must have a subject."""
+        if recounts or is_return:
+            self.effects[-1] += recounts, is_return
 
     def _add_level_undo(self, shifts: Iterable[Shift]) -> None:
         for shift in shifts:

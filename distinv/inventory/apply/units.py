@@ -16,6 +16,7 @@ from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountLineRow, CurrentVersion
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import ItemCell
+from distinv.inventory.state.tables import Tables
 from distinv.wire.versions import Since
 
 _SCALES = 256
@@ -60,6 +61,13 @@ def check_reversible(transaction: Transaction, record: Record, items: Iterable[I
         if item.version >= since and ledger.had_other_unit(item.sku, item.unit, item.scale, since):
             detail = CurrentVersion(item.version)
             raise OperationRejected(Reason.UNIT_CHANGED_SINCE, item.sku, record.seq, detail=detail)
+
+
+def has_kept_unit(tables: Tables, sku: str, seq: int) -> bool:
+    """Return whether an item exists, and has had the same unit and scale from `seq` on."""
+    if (item := tables.find_item(sku)) is None:
+        return False
+    return item.version < seq or not tables.ledger.had_other_unit(sku, item.unit, item.scale, seq)
 
 
 def measure_of(transaction: Transaction, item: ItemCell) -> int:

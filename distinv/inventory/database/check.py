@@ -19,6 +19,7 @@ from distinv.inventory.database.contents import Database, StoreState, read_state
 from distinv.inventory.database.index_check import index_problems
 from distinv.inventory.database.replay import PartialReversal, Replay, ReplayedLevel, Reversal, Row
 from distinv.inventory.database.scrub import check_table
+from distinv.inventory.protocol.history import LastCount
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     CountState,
@@ -35,7 +36,7 @@ from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import KeyIndex, ReferenceIndex
 from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.session_rows import SessionRows
-from distinv.inventory.state.side_tables import LastCount, decode_quantities
+from distinv.inventory.state.side_tables import decode_quantities
 from distinv.inventory.state.tables import Tables
 from distinv.model import MAIN
 from distinv.wire.shared_limits import with_shared_limits

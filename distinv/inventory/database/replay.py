@@ -26,6 +26,7 @@ from distinv.inventory.protocol.history import (
     Counted,
     Effect,
     Kind,
+    LastCount,
     PartlyReversed,
     Record,
     Reversed,
@@ -45,7 +46,7 @@ from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.item_rows import item_row
 from distinv.inventory.state.ledger_blocks import FIRST_SEQ, LAST_SEQ, LedgerReader
 from distinv.inventory.state.numbered import NumberedTable
-from distinv.inventory.state.side_tables import LastCount, Quantities
+from distinv.inventory.state.side_tables import Quantities
 
 Key = tuple[str, str]
 
@@ -209,7 +210,15 @@ class Replay:
 
     def _add(self, record: Record, effect: Effect) -> Iterator[str]:
         yield from self._check_creation(effect)
+        recounts = {(at.sku, at.location): each for at, each in zip(effect.lines, effect.recounts)}
+        for key, recount in recounts.items():
+            if recount.before != self.last_counts.get(key):
+                yield f"a count of {_name(key)} does not link to the previous count"
         self._apply_subjects(record, effect)
+        for key, recount in recounts.items():  # This overrides the rules of protocol 3.
+            self.last_counts.pop(key, None)
+            if recount.after is not None:
+                self.last_counts[key] = recount.after
         moved = 0
         for line in effect.lines:
             key = line.sku, line.location

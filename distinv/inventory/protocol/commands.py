@@ -130,7 +130,14 @@ class Kind(IntEnum):
 # --- operations -------------------------------------------------------------------------------
 
 
-@operation(since=1, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
+@operation(
+    since=1,
+    right="catalogue",
+    kind=Kind.PUT_ITEM,
+    reason=None,
+    across=Across.IN_PARTS,
+    may_be_late=False,
+)
 class PutItem(BaseOperation, frozen=True, tag=1):
     """Create or update a catalog entry. Fields that are None keep their current value."""
 
@@ -164,7 +171,14 @@ class PutItem(BaseOperation, frozen=True, tag=1):
         return [ItemEntry(self.sku, may_create=True)]
 
 
-@operation(since=1, right="catalogue", kind=Kind.DELETE_ITEM, reason=None, across=Across.REJECTED)
+@operation(
+    since=1,
+    right="catalogue",
+    kind=Kind.DELETE_ITEM,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class DeleteItem(BaseOperation, frozen=True, tag=2):
     sku: str
     if_version: int | None = None
@@ -179,7 +193,14 @@ class DeleteItem(BaseOperation, frozen=True, tag=2):
         return [ItemEntry(self.sku)]
 
 
-@operation(since=1, right="catalogue", kind=Kind.PUT_LOCATION, reason=None, across=Across.IN_PARTS)
+@operation(
+    since=1,
+    right="catalogue",
+    kind=Kind.PUT_LOCATION,
+    reason=None,
+    across=Across.IN_PARTS,
+    may_be_late=False,
+)
 class PutLocation(BaseOperation, frozen=True, tag=3):
     name: str
     sellable: bool = True
@@ -193,7 +214,12 @@ class PutLocation(BaseOperation, frozen=True, tag=3):
 
 
 @operation(
-    since=1, right="catalogue", kind=Kind.DELETE_LOCATION, reason=None, across=Across.IN_PARTS
+    since=1,
+    right="catalogue",
+    kind=Kind.DELETE_LOCATION,
+    reason=None,
+    across=Across.IN_PARTS,
+    may_be_late=False,
 )
 class DeleteLocation(BaseOperation, frozen=True, tag=4):
     name: str
@@ -212,6 +238,7 @@ class DeleteLocation(BaseOperation, frozen=True, tag=4):
     kind=Kind.RECEIVE,
     reason="received",
     across=Across.IN_PARTS,
+    may_be_late=True,
     bounded=True,
 )
 class Receive(BaseOperation, frozen=True, tag=5):
@@ -229,7 +256,13 @@ class Receive(BaseOperation, frozen=True, tag=5):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.SHIP, reason="other", across=Across.AS_ORDER, bounded=True
+    since=1,
+    right="sell",
+    kind=Kind.SHIP,
+    reason="other",
+    across=Across.AS_ORDER,
+    may_be_late=True,
+    bounded=True,
 )
 class Ship(BaseOperation, frozen=True, tag=6):
     lines: tuple[LineRow, ...]
@@ -251,6 +284,7 @@ class Ship(BaseOperation, frozen=True, tag=6):
     kind=Kind.ADJUST,
     reason="correction",
     across=Across.IN_PARTS,
+    may_be_late=True,
     bounded=True,
 )
 class Adjust(BaseOperation, frozen=True, tag=7):
@@ -270,7 +304,12 @@ class Adjust(BaseOperation, frozen=True, tag=7):
 
 
 @operation(
-    since=1, right="count", kind=Kind.SET_ON_HAND, reason="correction", across=Across.IN_PARTS
+    since=1,
+    right="count",
+    kind=Kind.SET_ON_HAND,
+    reason="correction",
+    across=Across.IN_PARTS,
+    may_be_late=False,
 )
 class SetOnHand(BaseOperation, frozen=True, tag=8):
     """Set the on-hand quantity. Requires exactly one of `if_version`, `if_on_hand` and `force`."""
@@ -305,6 +344,7 @@ class SetOnHand(BaseOperation, frozen=True, tag=8):
     kind=Kind.TRANSFER,
     reason="transfer",
     across=Across.IN_PARTS,
+    may_be_late=True,
     bounded=True,
 )
 class Transfer(BaseOperation, frozen=True, tag=9):
@@ -331,7 +371,13 @@ class Transfer(BaseOperation, frozen=True, tag=9):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED, bounded=True
+    since=1,
+    right="sell",
+    kind=Kind.RESERVE,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+    bounded=True,
 )
 class Reserve(BaseOperation, frozen=True, tag=10):
     """Reserve units until `ttl_us` after the time of the command."""
@@ -351,7 +397,13 @@ class Reserve(BaseOperation, frozen=True, tag=10):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.EXTEND, reason=None, across=Across.REJECTED, bounded=True
+    since=1,
+    right="sell",
+    kind=Kind.EXTEND,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+    bounded=True,
 )
 class Extend(BaseOperation, frozen=True, tag=11):
     """Extend a reservation so that it lasts at least `ttl_us` longer, counted from now."""
@@ -369,7 +421,13 @@ class Extend(BaseOperation, frozen=True, tag=11):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.COMMIT, reason=None, across=Across.REJECTED, bounded=True
+    since=1,
+    right="sell",
+    kind=Kind.COMMIT,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+    bounded=True,
 )
 class Commit(BaseOperation, frozen=True, tag=12):
     """Commit a reservation, so that it no longer expires."""
@@ -385,7 +443,13 @@ class Commit(BaseOperation, frozen=True, tag=12):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, bounded=True
+    since=1,
+    right="sell",
+    kind=Kind.RELEASE,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+    bounded=True,
 )
 class Release(BaseOperation, frozen=True, tag=13):
     reservation: int
@@ -399,7 +463,13 @@ class Release(BaseOperation, frozen=True, tag=13):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.FULFILL, reason="sold", across=Across.REJECTED, bounded=True
+    since=1,
+    right="sell",
+    kind=Kind.FULFILL,
+    reason="sold",
+    across=Across.REJECTED,
+    may_be_late=True,
+    bounded=True,
 )
 class Fulfill(BaseOperation, frozen=True, tag=14):
     """Ship the reserved units, which removes them from `on_hand`."""
@@ -414,7 +484,14 @@ class Fulfill(BaseOperation, frozen=True, tag=14):
         return [OfReservation(self.reservation)]
 
 
-@operation(since=1, right="count", kind=Kind.OPEN_COUNT, reason=None, across=Across.REJECTED)
+@operation(
+    since=1,
+    right="count",
+    kind=Kind.OPEN_COUNT,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class OpenCount(BaseOperation, frozen=True, tag=15):
     location: str
     about: Metadata = NO_METADATA
@@ -432,6 +509,7 @@ class OpenCount(BaseOperation, frozen=True, tag=15):
     kind=Kind.RECORD_COUNT,
     reason=None,
     across=Across.REJECTED,
+    may_be_late=False,
     bounded=True,
 )
 class RecordCount(BaseOperation, frozen=True, tag=16):
@@ -453,7 +531,14 @@ class RecordCount(BaseOperation, frozen=True, tag=16):
         return [OfStocktake(self.count)]
 
 
-@operation(since=1, right="count", kind=Kind.APPLY_COUNT, reason="count", across=Across.REJECTED)
+@operation(
+    since=1,
+    right="count",
+    kind=Kind.APPLY_COUNT,
+    reason="count",
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class ApplyCount(BaseOperation, frozen=True, tag=17):
     count: int
     release_held: bool = False
@@ -470,7 +555,14 @@ class ApplyCount(BaseOperation, frozen=True, tag=17):
         return [OfStocktake(self.count)]
 
 
-@operation(since=1, right="count", kind=Kind.DISCARD_COUNT, reason=None, across=Across.REJECTED)
+@operation(
+    since=1,
+    right="count",
+    kind=Kind.DISCARD_COUNT,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class DiscardCount(BaseOperation, frozen=True, tag=18):
     count: int
     about: Metadata = NO_METADATA
@@ -482,7 +574,14 @@ class DiscardCount(BaseOperation, frozen=True, tag=18):
         return [OfStocktake(self.count)]
 
 
-@operation(since=1, right="count", kind=Kind.REVERSE, reason="correction", across=Across.REJECTED)
+@operation(
+    since=1,
+    right="count",
+    kind=Kind.REVERSE,
+    reason="correction",
+    across=Across.REJECTED,
+    may_be_late=True,
+)
 class Reverse(BaseOperation, frozen=True, tag=19):
     """Undo all stock movements of the command at `seq`."""
 
@@ -497,7 +596,12 @@ class Reverse(BaseOperation, frozen=True, tag=19):
 
 
 @operation(
-    since=1, right="catalogue", kind=Kind.SET_THRESHOLDS, reason=None, across=Across.IN_PARTS
+    since=1,
+    right="catalogue",
+    kind=Kind.SET_THRESHOLDS,
+    reason=None,
+    across=Across.IN_PARTS,
+    may_be_late=False,
 )
 class SetThresholds(BaseOperation, frozen=True, tag=20):
     sku: str
@@ -514,7 +618,14 @@ class SetThresholds(BaseOperation, frozen=True, tag=20):
         return [ItemEntry(self.sku)]
 
 
-@operation(since=3, right="catalogue", kind=Kind.PUT_LOCATION, reason=None, across=Across.IN_PARTS)
+@operation(
+    since=3,
+    right="catalogue",
+    kind=Kind.PUT_LOCATION,
+    reason=None,
+    across=Across.IN_PARTS,
+    may_be_late=False,
+)
 class EnsureLocation(BaseOperation, frozen=True, tag=21):
     """Create a sellable location if it does not exist. An existing location is left unchanged."""
 
@@ -528,7 +639,14 @@ class EnsureLocation(BaseOperation, frozen=True, tag=21):
         return [LocationEntry(self.name)]
 
 
-@operation(since=3, right="operate", kind=Kind.ARCHIVE, reason=None, across=Across.REJECTED)
+@operation(
+    since=3,
+    right="operate",
+    kind=Kind.ARCHIVE,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class Archive(BaseOperation, frozen=True, tag=22):
     """Remove the history up to and including the command at `seq`, which a file has saved.
 
@@ -590,7 +708,9 @@ class Sourcing(ArrayStruct, frozen=True):
         ]
 
 
-@operation(since=3, right="sell", kind=Kind.SHIP, reason="other", across=Across.REJECTED)
+@operation(
+    since=3, right="sell", kind=Kind.SHIP, reason="other", across=Across.REJECTED, may_be_late=True
+)
 class ShipFrom(BaseOperation, frozen=True, tag=23):
     """`Ship`, with a choice of locations or a safety stock."""
 
@@ -606,7 +726,9 @@ class ShipFrom(BaseOperation, frozen=True, tag=23):
         return self.sourcing.touches(self.lines, self.location)
 
 
-@operation(since=3, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED)
+@operation(
+    since=3, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED, may_be_late=False
+)
 class ReserveFrom(BaseOperation, frozen=True, tag=24):
     """`Reserve`, with a choice of locations, a safety stock or an immediate commit."""
 
@@ -626,7 +748,9 @@ class ReserveFrom(BaseOperation, frozen=True, tag=24):
         return self.sourcing.touches(self.lines, self.location)
 
 
-@operation(since=3, right="sell", kind=Kind.AMEND, reason=None, across=Across.REJECTED)
+@operation(
+    since=3, right="sell", kind=Kind.AMEND, reason=None, across=Across.REJECTED, may_be_late=False
+)
 class Amend(BaseOperation, frozen=True, tag=25):
     """Replace the open lines of a reservation. Lines with a quantity of 0 are dropped."""
 
@@ -649,7 +773,14 @@ class Amend(BaseOperation, frozen=True, tag=25):
         return [OfReservation(self.reservation), *named, *others]
 
 
-@operation(since=3, right="sell", kind=Kind.FULFILL, reason="sold", across=Across.REJECTED)
+@operation(
+    since=3,
+    right="sell",
+    kind=Kind.FULFILL,
+    reason="sold",
+    across=Across.REJECTED,
+    may_be_late=True,
+)
 class FulfillLines(BaseOperation, frozen=True, tag=26):
     """Ship a part of a reservation."""
 
@@ -665,7 +796,9 @@ class FulfillLines(BaseOperation, frozen=True, tag=26):
         return [_part_of(self.reservation, self.lines)]
 
 
-@operation(since=3, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED)
+@operation(
+    since=3, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, may_be_late=False
+)
 class ReleaseLines(BaseOperation, frozen=True, tag=27):
     """Release a part of a reservation."""
 
@@ -681,7 +814,14 @@ class ReleaseLines(BaseOperation, frozen=True, tag=27):
         return [_part_of(self.reservation, self.lines)]
 
 
-@operation(since=3, right="sell", kind=Kind.BACKORDER, reason=None, across=Across.REJECTED)
+@operation(
+    since=3,
+    right="sell",
+    kind=Kind.BACKORDER,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class Backorder(BaseOperation, frozen=True, tag=28):
     """Create a reservation that waits for its goods."""
 
@@ -701,7 +841,14 @@ class Backorder(BaseOperation, frozen=True, tag=28):
         return _stock_of(self.lines, self.location, 0)
 
 
-@operation(since=3, right="count", kind=Kind.REVERSE, reason="correction", across=Across.REJECTED)
+@operation(
+    since=3,
+    right="count",
+    kind=Kind.REVERSE,
+    reason="correction",
+    across=Across.REJECTED,
+    may_be_late=True,
+)
 class ReverseLines(BaseOperation, frozen=True, tag=29):
     """Undo a part of the command at `seq`, or all that remains of it if there are no lines."""
 
@@ -711,6 +858,11 @@ class ReverseLines(BaseOperation, frozen=True, tag=29):
     """Location that receives the goods of a sale, or None for the locations that they left."""
     restock: bool = True
     about: Metadata = NO_METADATA
+
+    @property
+    def is_elsewhere(self) -> bool:
+        """Whether the goods do not go back to the locations that they left."""
+        return self.destination is not None or not self.restock
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.SEQ_NUMBER, self.seq)
@@ -725,7 +877,14 @@ class ReverseLines(BaseOperation, frozen=True, tag=29):
         return [OfCommand(self.seq, self.destination)]
 
 
-@operation(since=3, right="count", kind=Kind.RECORD_COUNT, reason=None, across=Across.REJECTED)
+@operation(
+    since=3,
+    right="count",
+    kind=Kind.RECORD_COUNT,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class AddToCount(BaseOperation, frozen=True, tag=30):
     """`RecordCount`, but adding to the quantities that were already recorded."""
 
@@ -740,7 +899,14 @@ class AddToCount(BaseOperation, frozen=True, tag=30):
         return [OfStocktake(self.count)]
 
 
-@operation(since=3, right="count", kind=Kind.REMOVE_FROM_COUNT, reason=None, across=Across.REJECTED)
+@operation(
+    since=3,
+    right="count",
+    kind=Kind.REMOVE_FROM_COUNT,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class RemoveFromCount(BaseOperation, frozen=True, tag=31):
     count: int
     skus: tuple[str, ...]
@@ -754,7 +920,14 @@ class RemoveFromCount(BaseOperation, frozen=True, tag=31):
         return [OfStocktake(self.count)]
 
 
-@operation(since=3, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
+@operation(
+    since=3,
+    right="catalogue",
+    kind=Kind.PUT_ITEM,
+    reason=None,
+    across=Across.IN_PARTS,
+    may_be_late=False,
+)
 class PutItemWithBarcodes(BaseOperation, frozen=True, tag=32):
     """`PutItem`, which also replaces the item's barcodes."""
 
@@ -781,7 +954,14 @@ class PutItemWithBarcodes(BaseOperation, frozen=True, tag=32):
         return [ItemEntry(self.sku, may_create=True)]
 
 
-@operation(since=3, right="count", kind=Kind.APPLY_COUNT, reason="count", across=Across.REJECTED)
+@operation(
+    since=3,
+    right="count",
+    kind=Kind.APPLY_COUNT,
+    reason="count",
+    across=Across.REJECTED,
+    may_be_late=False,
+)
 class ApplyCountIfUnchanged(BaseOperation, frozen=True, tag=33):
     """`ApplyCount`, but only if the stocktake still has the version that was reviewed."""
 
@@ -799,7 +979,13 @@ class ApplyCountIfUnchanged(BaseOperation, frozen=True, tag=33):
 
 
 @operation(
-    since=4, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, bounded=True
+    since=4,
+    right="sell",
+    kind=Kind.RELEASE,
+    reason=None,
+    across=Across.REJECTED,
+    may_be_late=False,
+    bounded=True,
 )
 class ReleaseIfHeld(BaseOperation, frozen=True, tag=34):
     """`Release`, but rejected unless the reservation is held."""

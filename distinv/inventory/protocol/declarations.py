@@ -117,6 +117,7 @@ class BaseOperation(ArrayStruct, frozen=True):
         kind: ClassVar[Kind]
         reason: ClassVar[str | None]
         across: ClassVar[Across]
+        may_be_late: ClassVar[bool]
         bounded: ClassVar[bool]
 
         @property
@@ -144,6 +145,7 @@ def operation(
     kind: Kind,
     reason: str | None,
     across: Across,
+    may_be_late: bool,
     bounded: bool = False,
 ) -> Callable[[Declared], Declared]:
     """Declare an operation.
@@ -157,6 +159,8 @@ def operation(
         reason: The default reason in the ledger. Use None for an operation that never changes
             `on_hand`; the ledger does not list such operations.
         across: The strategy to use when the operation spans several partitions.
+        may_be_late: Whether the operation moves goods at its `occurred_at`, so that a physical
+            count may already contain it. Such an operation is booked through `late.Timing`.
         bounded: Whether the operation changes only the levels named by its own lines or its
             reservation. A small bounded operation cannot exceed a limit partway through, so it is
             applied without an undo log.
@@ -167,6 +171,7 @@ def operation(
         if cls.__struct_fields__[-1] != "about":
             raise TypeError(f"the last field of {cls.__name__} must be `about`")
         _describe(cls, right=right, kind=kind, reason=reason, across=across, bounded=bounded)
+        cls.may_be_late = may_be_late
         OPERATION_SINCE[cls] = since
         return cls
 

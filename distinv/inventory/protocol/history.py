@@ -10,14 +10,15 @@ idempotency keys can be derived from that history.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 from zlib import crc32
 
 import msgspec
 
 from distinv.errors import StoreDamaged
-from distinv.inventory.protocol.commands import OPERATION_SINCE, Metadata
+from distinv.inventory.protocol.commands import OPERATION_SINCE, Metadata, Reverse, ReverseLines
 from distinv.inventory.protocol.commands import Kind as Kind
 from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.outcomes import (
@@ -36,6 +37,10 @@ KIND_NAMES: dict[int, str] = {kind.value: kind.name.lower() for kind in Kind}
 DEFAULT_REASONS: dict[int, str] = {
     each.kind.value: each.reason for each in OPERATION_SINCE if each.reason is not None
 } | {Kind.ALREADY_COUNTED.value: "count"}
+RETURNED = "returned"
+"""The reason that marks a reversal as a return."""
+LATE_KINDS = frozenset(each.kind for each in OPERATION_SINCE if each.may_be_late)
+SALE_KINDS = (Kind.SHIP, Kind.FULFILL)
 SIDE_EFFECTS = (Kind.ALREADY_COUNTED, Kind.REVISE_COUNT)
 """Effect kinds that accompany an operation, and do not affect the kind of its command."""
 NON_MOVING_KINDS = frozenset(kind for kind in Kind if kind not in DEFAULT_REASONS)
@@ -79,13 +84,48 @@ class Reversed(ArrayStruct, frozen=True, tag=5):
 class PartlyReversed(ArrayStruct, frozen=True, tag=6):
     seq: int
     lines: tuple[tuple[str, str, int], ...]
-    """All units of that command that have been reversed so far, as (sku, location, quantity)."""
+    """All units of that command that have been reversed so far, as (sku, location, quantity).
+
+    The quantity is negated for the smaller of two lines at one level; see `apply.allowances`.
+    """
 
 
 class Counted(ArrayStruct, frozen=True, tag=7):
     """Marks a `SET_ON_HAND` effect as a physical count."""
 
     time_us: int
+
+
+class LastCount(NamedTuple):
+    """The last physical count that was applied to a level."""
+
+    seq: int
+    """Seq of the command that recorded the count."""
+    time_us: int
+    applied_seq: int
+    earlier_seq: int = 0
+    """The fields of the count before, or 0. Only protocol 3 sets them."""
+    earlier_time_us: int = 0
+    earlier_applied_seq: int = 0
+
+    def after(self, before: LastCount | None) -> LastCount:
+        """Return this count as the successor of another."""
+        if before is None:
+            return self
+        earlier = before[3:] if before.applied_seq == self.applied_seq else before[:3]
+        return LastCount(self.seq, max(self.time_us, before.time_us), self.applied_seq, *earlier)
+
+    def earlier(self) -> LastCount | None:
+        return LastCount(*self[3:]) if self.earlier_seq else None
+
+
+class Recount(ArrayStruct, frozen=True):
+    """A level's latest valid count, before and after a line that applies or reverses a count."""
+
+    before: LastCount | None
+    after: LastCount | None
+    quantity: int
+    """The quantity that a `set_on_hand` counted, and otherwise 0."""
 
 
 Subject: TypeAlias = (
@@ -104,6 +144,10 @@ class Effect(ArrayStruct, frozen=True):
     location: LocationRow | None
     subject: Subject | None = None
     """The new state of any other record that the operation changed, such as a reservation."""
+    recounts: tuple[Recount, ...] = ()
+    """One entry for each line, or none. Protocol 4 added this field and the next."""
+    is_return: bool = False
+    """Whether a reversal moves goods, although its reason is not `RETURNED`."""
 
 
 class Record(msgspec.Struct, frozen=True):
@@ -178,7 +222,52 @@ _PUTS = (Kind.PUT_ITEM.value, Kind.PUT_LOCATION.value)
 def is_sale(record: Record) -> bool:
     """Return whether a command moved stock, and only by shipping it."""
     kinds = {effect.kind for effect in record.effects if effect.kind not in NON_MOVING_KINDS}
-    return bool(kinds) and kinds <= {Kind.SHIP, Kind.FULFILL, Kind.ALREADY_COUNTED}
+    return bool(kinds) and kinds <= {*SALE_KINDS, Kind.ALREADY_COUNTED}
+
+
+def is_count(effect: Effect) -> bool:
+    """Return whether an effect applies physical counts."""
+    return effect.kind == Kind.APPLY_COUNT or isinstance(effect.subject, Counted)
+
+
+def shipped_by(record: Record) -> dict[tuple[str, str], int]:
+    """Return the units that a command shipped from each level, and that can be returned.
+
+    A level is left out if the command also counted it, because only both together can be reversed.
+    """
+    shipped: dict[tuple[str, str], int] = {}
+    for effect in record.effects:
+        for line in effect.lines if effect.kind in SALE_KINDS else ():
+            shipped[line.sku, line.location] = (
+                shipped.get((line.sku, line.location), 0) - line.delta
+            )
+    for effect in record.effects:
+        for line in effect.lines if effect.recounts or is_count(effect) else ():
+            shipped.pop((line.sku, line.location), None)
+    return shipped
+
+
+def takes_back(operation: Reverse | ReverseLines, record: Record) -> bool:
+    """Return whether a reversal concerns only the goods that a command shipped."""
+    if not (shipped := shipped_by(record)) or is_sale(record):
+        return bool(shipped)
+    is_exchange = any(
+        each.kind == Kind.REVERSE or each.about.reason == RETURNED for each in record.effects
+    )
+    is_returned = operation.about.reason == RETURNED
+    if isinstance(operation, ReverseLines) and operation.is_elsewhere:
+        return True
+    if not (isinstance(operation, ReverseLines) and operation.lines):
+        return is_exchange and is_returned
+    # If more arrived than left, lines mean what arrived, unless the caller says otherwise.
+    gains: Counter[str] = Counter()
+    for effect in () if is_exchange or is_returned else record.effects:
+        for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
+            gains[line.sku] += line.delta
+    names = {*shipped, *[(sku, None) for sku, _ in shipped]}
+    return all(
+        (each.sku, each.location) in names and gains[each.sku] <= 0 for each in operation.lines
+    )
 
 
 def fingerprint(record: Record) -> int:

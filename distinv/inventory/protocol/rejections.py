@@ -155,6 +155,10 @@ class Reason(IntEnum):
     KEY_OF_LOST_COMMAND = 99
     SEQ_LOST = 100
     RESERVATION_NOT_HELD = 101
+    HISTORY_TOO_LONG = 102
+    HISTORY_MISSING = 103
+    HISTORY_UNCERTAIN = 104
+    LOCATION_UNCERTAIN = 105
 
 
 SHORTAGES = Reason.TOO_FEW, Reason.SEVERAL_TOO_FEW
@@ -374,6 +378,26 @@ _MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
     Reason.SEQ_LOST: (
         Rejected,
         "The history of seq {} was lost to damage. Adjust the stock instead.",
+    ),
+    Reason.HISTORY_TOO_LONG: (
+        Rejected,
+        "Too much has been booked since then to compute the stock in one command. Send fewer "
+        "lines at a time, or count again.",
+    ),
+    Reason.HISTORY_MISSING: (
+        Rejected,
+        "The stock of {!r} at {!r} cannot be computed, because a part of its history has been "
+        "archived or lost. Count it again.",
+    ),
+    Reason.HISTORY_UNCERTAIN: (
+        Rejected,
+        "The stock of {!r} at {!r} cannot be computed, because it was overwritten, its unit has "
+        "changed, or the time of a correction is ambiguous. Count it again.",
+    ),
+    Reason.LOCATION_UNCERTAIN: (
+        Rejected,
+        "{!r} has been counted at {!r} since this sale, but it may have left from {!r}. Name the "
+        "location that it left from.",
     ),
     Reason.EMPTY_BARCODE: (InvalidRequest, "A barcode must not be blank."),
     Reason.TOO_MANY_BARCODES: (InvalidRequest, "An item can have at most {} barcodes."),

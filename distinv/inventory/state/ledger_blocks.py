@@ -55,8 +55,13 @@ class LedgerReader:
         self.blocks_read = 0
         """Number of blocks that `record` has decompressed."""
 
-    def record(self, seq: int) -> Record | None:
-        """Return the record of the command at `seq`, or None if it is missing or was rejected."""
+    def record(self, seq: int, cache: dict[int, Row] | None = None) -> Record | None:
+        """Return the record of the command at `seq`, or None if it is missing or was rejected.
+
+        `cache` keeps the rows of all decompressed blocks, for a caller that jumps between them.
+        """
+        if cache and seq in cache:
+            return _record(cache[seq])
         block = self._block
         if not (block and block[0][0] <= seq <= block[-1][0]):
             found = self._has_blocks and self._block_with(seq)
@@ -65,6 +70,8 @@ class LedgerReader:
                 return None if row is None else _record(row)
             block = self._block = inflate(*found)
             self.blocks_read += 1
+            if cache is not None:
+                cache.update({each[0]: each for each in block})
         row = block[bisect_left(block, (seq,))]
         return _record(row) if row[0] == seq else None
 

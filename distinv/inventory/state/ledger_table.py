@@ -21,7 +21,7 @@ from distinv.inventory.database.contents import Database, StoreState
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Record, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import row_checksum
-from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter
+from distinv.inventory.state.ledger_blocks import LAST_SEQ, LedgerReader, LedgerWriter, Row
 from distinv.inventory.state.ledger_index import (
     LedgerIndex,
     expiry_cutoff,
@@ -218,7 +218,7 @@ class LedgerTable:
         """Cost of all lookups of references so far, as the equivalent number of scanned rows."""
         return 0 if self.index is None else self.index.references.bytes_read // 500
 
-    def record(self, seq: int) -> Record | None:
+    def record(self, seq: int, cache: dict[int, Row] | None = None) -> Record | None:
         """Return the record of the command at `seq`, or None if it is missing, was rejected or is
         archived.
         """
@@ -228,7 +228,7 @@ class LedgerTable:
         if at >= 0 and _position_of(self.new[at]) == (seq, 0):
             _, _, time_us, actor, body = self.new[at]
             return Record(seq, time_us, actor, decode_effects(seq, body))
-        return self.reader.record(seq)
+        return self.reader.record(seq, cache)
 
     def seqs_of_reference(
         self, reference: str, first: int, last: int, *, newest_first: bool = False

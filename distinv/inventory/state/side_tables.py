@@ -2,40 +2,18 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 import msgspec
 
 from distinv.errors import StoreDamaged
 from distinv.inventory.database.contents import Database
+from distinv.inventory.protocol.history import LastCount
 
 Quantities: TypeAlias = tuple[tuple[str, str, int], ...]
 """Lines as (sku, location, quantity)."""
 
 decode_quantities = msgspec.msgpack.Decoder(Quantities).decode
-
-
-class LastCount(NamedTuple):
-    """The last physical count that was applied to a level."""
-
-    seq: int
-    """Seq of the command that recorded the count."""
-    time_us: int
-    applied_seq: int
-    earlier_seq: int = 0
-    """The fields of the count before, which applies again if this one is reversed, or 0."""
-    earlier_time_us: int = 0
-    earlier_applied_seq: int = 0
-
-    def after(self, before: LastCount | None) -> LastCount:
-        """Return this count as the successor of another."""
-        if before is None:
-            return self
-        earlier = before[3:] if before.applied_seq == self.applied_seq else before[:3]
-        return LastCount(self.seq, max(self.time_us, before.time_us), self.applied_seq, *earlier)
-
-    def earlier(self) -> LastCount | None:
-        return LastCount(*self[3:]) if self.earlier_seq else None
 
 
 class LastCounts:
@@ -79,13 +57,14 @@ class PartialReversals:
         self.changed: dict[int, dict[int, Quantities]] = {}
         """The unwritten totals, by reversed seq and then by reversing seq."""
 
-    def get(self, seq: int) -> Quantities:
-        """Return the units of the command at `seq` that have been reversed so far."""
-        if rows := self.changed.get(seq):
-            return next(reversed(rows.values()))
-        row = next(self._table.scan((seq,), (seq,), reverse=True), None)
+    def get(self, seq: int, until: int) -> tuple[int, Quantities]:
+        """Return a command's last totals up to the seq `until`, and the seq that stored them."""
+        for by_seq, lines in reversed(self.changed.get(seq, {}).items()):
+            if by_seq <= until:
+                return by_seq, lines
+        row = next(self._table.scan((seq,), (seq, until), reverse=True), None)
         try:
-            return () if row is None else decode_quantities(row[2])
+            return (0, ()) if row is None else (row[1], decode_quantities(row[2]))
         except (msgspec.MsgspecError, TypeError, ValueError) as error:
             message = f"the store is damaged: a reversal of seq {seq} cannot be read: {error}"
             raise StoreDamaged(message) from error

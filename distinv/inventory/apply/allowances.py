@@ -1,0 +1,163 @@
+"""The units of a command that can still be reversed.
+
+Invariant: the reversals of a line, less the reversals of those reversals, add up to at most what
+the line moved.
+
+The units that a command shipped at a level are one line, and its other movements there are another.
+Protocol 3 knew only their sum. Totals are only ever appended, so that an archive or a restore can
+drop them together with their commands.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import NamedTuple, TypeAlias
+
+from distinv.inventory.apply.timeline import Timeline
+from distinv.inventory.apply.transaction import OperationRejected, Transaction
+from distinv.inventory.protocol.commands import Kind
+from distinv.inventory.protocol.history import (
+    NON_MOVING_KINDS,
+    Effect,
+    PartlyReversed,
+    Record,
+    Reversed,
+    is_count,
+    is_sale,
+    shipped_by,
+)
+from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.state.side_tables import Quantities
+from distinv.wire.versions import Since
+
+LineId: TypeAlias = tuple[str, str, int]
+"""A SKU, a location, and -1 for the smaller of a level's two lines or else 1."""
+Totals: TypeAlias = dict[LineId, int]
+
+
+class Line(NamedTuple):
+    units: int
+    direction: int
+    """The sign of the line's change of stock. A count or a return may have changed nothing."""
+    is_shipped: bool
+
+
+class Allowance:
+    def __init__(self, transaction: Transaction, record: Record) -> None:
+        self._transaction = transaction
+        self.record = record
+        self.lines = self._find_lines()
+
+    def _find_lines(self) -> dict[LineId, Line]:
+        is_new = self._transaction.protocol >= Since.ONE_COUNT_RULE
+        shipped = shipped_by(self.record) if is_new or is_sale(self.record) else {}
+        moved: Counter[tuple[str, str]] = Counter()
+        unmoved: Counter[tuple[str, str]] = Counter()
+        for effect in self.record.effects:
+            for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
+                moved[line.sku, line.location] += line.delta
+            if is_new and effect.kind not in NON_MOVING_KINDS:
+                unmoved.update(self._unmoved(effect))
+        lines: dict[LineId, Line] = {}
+        for key, delta in moved.items():
+            sold = shipped.get(key, 0)
+            other, rank = delta + sold, 1 if delta > 0 or not sold else -1
+            if sold:
+                lines[*key, -rank] = Line(sold, -1, True)
+            if units := abs(other) or unmoved[key]:
+                lines[*key, rank] = Line(units, (other > 0) - (other < 0), False)
+        return lines
+
+    def _unmoved(self, effect: Effect) -> Counter[tuple[str, str]]:
+        """Return the units that an effect has where it did not change the stock. A count has 1."""
+        subject = effect.subject
+        if not isinstance(subject, Reversed | PartlyReversed):
+            return Counter([(each.sku, each.location) for each in effect.lines if is_count(effect)])
+        units = Counter([(each.sku, each.location) for each in effect.lines])
+        if not any(each.delta for each in effect.lines) and (sale := self._record(subject.seq)):
+            after = Counter(shipped_by(sale))
+            if isinstance(subject, PartlyReversed):
+                after &= Counter({each[:2]: each[2] for each in subject.lines})
+            _, before = self._transaction.tables.partial_reversals.get(
+                sale.seq, self.record.seq - 1
+            )
+            returned = after - Counter({each[:2]: each[2] for each in before})
+            units |= Counter({key: returned[key] for key in units})
+        return units
+
+    def _record(self, seq: int) -> Record | None:
+        """Return a command that this one has reversed, unless it can no longer be reversed."""
+        if seq <= self._transaction.tables.database.state.salvage.irreversible_to:
+            return None
+        booking = Timeline.of(self._transaction).booking(seq)
+        return booking.record if booking else None
+
+    def done(self, until: int) -> Totals:
+        """Return the units that were reversed after the command at the seq `until`."""
+        tables, seq = self._transaction.tables, self.record.seq
+        by_seq, lines = 0, Quantities()
+        if self._transaction.protocol >= Since.ORDERS:
+            by_seq, lines = tables.partial_reversals.get(seq, until)
+        if by_seq <= (tables.ledger.reverser_of(seq) or -1) <= until:
+            return {key: line.units for key, line in self.lines.items()}
+        return {(sku, place, 1 if units > 0 else -1): abs(units) for sku, place, units in lines}
+
+    def left(self, done: Totals) -> Totals:
+        return {key: line.units - done.get(key, 0) for key, line in self.lines.items()}
+
+    def store(self, done: Totals) -> Reversed | PartlyReversed:
+        """Store new totals, and return the subject of the effect that records them."""
+        transaction, seq = self._transaction, self.record.seq
+        ledger, parts = transaction.tables.ledger, transaction.tables.partial_reversals
+        if (by_seq := ledger.reverser_of(seq)) == transaction.seq:
+            raise OperationRejected(Reason.ALREADY_REVERSED, seq, by_seq)
+        if not by_seq and not any(self.left(done).values()):
+            transaction.add_undo(ledger.unmark_reversed, seq)
+            ledger.mark_reversed(seq, transaction.seq)
+            return Reversed(seq)
+        lines = tuple([(*key[:2], key[2] * units) for key, units in done.items() if units])
+        transaction.add_undo(
+            parts.put, seq, transaction.seq, parts.put(seq, transaction.seq, lines)
+        )
+        return PartlyReversed(seq, lines)
+
+    def give_back(self, before: Totals, after: Totals) -> list[Reversed | PartlyReversed]:
+        """Undo the command's use of other allowances, as far as its own totals have now grown."""
+        transaction, own = self._transaction, self.record.seq
+        subjects = [each.subject for each in self.record.effects]
+        seqs = [each.seq for each in subjects if isinstance(each, Reversed | PartlyReversed)]
+        pools = self._pool(before), self._pool(after)
+        places = {key[0]: key[1] for key, line in self.lines.items() if not line.is_shipped}
+        levels = {key[:2] for key, line in self.lines.items() if not line.is_shipped}
+        stored = []
+        for record in filter(None, map(self._record, dict.fromkeys(seqs))):
+            other = Allowance(transaction, record)
+            earlier, later, now = other.done(own - 1), other.done(own), other.done(transaction.seq)
+            new = dict(now)
+            for key, line in other.lines.items():
+                used = later.get(key, 0) - earlier.get(key, 0)
+                # A return may have put the goods at another location.
+                source = key[0], key[1] if key[:2] in levels else places.get(key[0]), used > 0
+                if share := _take(pools[1], source, used) - _take(pools[0], source, used):
+                    new[key] = max(0, now.get(key, 0) - share)
+                    if new[key] > line.units:
+                        raise OperationRejected(Reason.NOT_RETURNABLE, record.seq)
+            if new != now:
+                stored.append(other.store(new))
+        return stored
+
+    def _pool(self, done: Totals) -> Counter[object] | None:
+        """Return the units to give back and to take again at each level, or None for all."""
+        own = {key: done.get(key, 0) for key, line in self.lines.items() if not line.is_shipped}
+        if all(units == self.lines[key].units for key, units in own.items()):
+            return None
+        return Counter({(*key[:2], gives): own[key] for key in own for gives in (True, False)})
+
+
+def _take(pool: Counter[object] | None, source: object, units: int) -> int:
+    """Take as much of a signed quantity as a pool has."""
+    if pool is None:
+        return units
+    share = min(abs(units), pool[source])
+    pool[source] -= share
+    return share if units > 0 else -share

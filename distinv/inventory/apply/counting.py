@@ -1,0 +1,195 @@
+"""The rule for physical counts, which applies from protocol 4 on.
+
+Invariant: a level is its latest valid count, plus the movements that happened after that count. The
+order in which they were entered does not matter. The variance of each open stocktake line is the
+change that would keep this true if the line were applied.
+
+`resolve` computes the rule for counts and corrections. An ordinary movement needs only the level's
+last count; see `late`. A command is rejected if the history does not determine its result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from distinv.inventory.apply.late import expecting_more, key_of, revise_open_lines
+from distinv.inventory.apply.timeline import Booking, Count, Event, Key, Timeline
+from distinv.inventory.apply.transaction import OperationRejected, Transaction
+from distinv.inventory.protocol.commands import Operation
+from distinv.inventory.protocol.history import LastCount, Recount, Subject
+from distinv.inventory.protocol.outcomes import CountLineRow
+from distinv.inventory.protocol.rejections import Reason
+from distinv.inventory.state.cells import LevelCell
+
+_UNKNOWN = LastCount(-1, -1, -1)
+
+
+class Change(NamedTuple):
+    """The result of adding events to a level."""
+
+    events: Sequence[Event]
+    delta: int
+    last: LastCount | None
+    """The level's latest valid count afterwards."""
+    is_overwritten: bool = False
+    """Whether a `set_on_hand` that is not a count has followed, which makes `delta` meaningless."""
+
+
+def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> Change:
+    """Apply the rule to a level with new events, without changing anything.
+
+    The search goes back through the level's history. It ends at the time of the latest valid count,
+    or as soon as it reaches a figure in the ledger that is already based on that count.
+    """
+    timeline, key = Timeline.of(transaction), key_of(cell)
+    seq, on_hand, last = cell.chain, cell.on_hand, transaction.tables.last_counts.get(key)
+    events: list[Event] = []
+    is_valid: dict[int, bool] = {}
+    undone: list[Event] = []
+    latest, more = None, new
+    while True:
+        events += more
+        for event in reversed(more):  # The newest mention of a count says whether it is valid.
+            if event.count and is_valid.setdefault(event.count.applied_seq, event.overwrites > 0):
+                latest = event.count if not latest or event.count[:3] > latest[:3] else latest
+        base = last and count_of(last)
+        is_current = last is not _UNKNOWN and (not base or is_valid.get(base.applied_seq, True))
+        undone += [each for each in more if each.overwrites < 0 and not each.count]
+        if base and undone:  # A reversed `set_on_hand` may have kept the count from taking effect.
+            timeline.charge(len(undone))
+            hiding = movements_after(base, undone, key)
+            is_current &= all(each.moments[0].seq > base.applied_seq for each in hiding)
+        if is_current and (not latest or (base and base[:3] > latest[:3])):
+            break
+        if latest and timeline.is_before(seq, latest):
+            base, on_hand, last = latest, latest.quantity, mark_of(latest)
+            break
+        if not seq:
+            base = last = None
+            break
+        booking = timeline.step(cell, seq)
+        more = timeline.events(booking, key)
+        if any(each.count for each in more):
+            is_newest = not any(each.count for each in events[len(new) :])
+            last = _last_before(booking, key, last, is_newest=is_newest)
+        _, effect, at = booking.lines[key][0]
+        seq, on_hand = effect.lines[at].previous, effect.lines[at].on_hand - effect.lines[at].delta
+    later = movements_after(base, events, key)
+    is_overwritten = seq != cell.chain and sum([each.overwrites for each in later]) > 0
+    on_hand += sum([each.delta for each in later])
+    return Change(new, on_hand - cell.on_hand, last, is_overwritten)
+
+
+def _last_before(
+    booking: Booking, key: Key, after: LastCount | None, *, is_newest: bool
+) -> LastCount | None:
+    """Return a level's last count as it was before a command that applied or reversed a count."""
+    for _, effect, at in booking.lines[key]:
+        if effect.recounts:
+            return effect.recounts[at].before
+    # Protocol 3 remembered one earlier count, and forgot it when a count was reversed.
+    if after and after.applied_seq == booking.record.seq and (after.earlier_seq or is_newest):
+        return after.earlier()
+    return _UNKNOWN
+
+
+def movements_after(count: Count | None, events: Iterable[Event], key: Key) -> list[Event]:
+    """Return the movements that a count does not contain."""
+    later = []
+    for event in events:
+        answers = {
+            not (count and each[:2] < count[:2] and (each.is_late or each.seq < count.seq))
+            for each in (() if event.count else event.moments)
+        }
+        if len(answers) > 1:
+            raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key)
+        if True in answers:
+            later.append(event)
+    return later
+
+
+def count_of(last: LastCount) -> Count:
+    return Count(last.time_us, last.seq, last.applied_seq)
+
+
+def mark_of(count: Count) -> LastCount:
+    return LastCount(count.seq, count.time_us, count.applied_seq)
+
+
+def variance(transaction: Transaction, cell: LevelCell, count: Count) -> int | None:
+    """Return the change that a count would make now, or None if it is superseded."""
+    if count.seq == transaction.seq:
+        if count.time_us == transaction.time_us:
+            return count.quantity - cell.on_hand
+        count = count._replace(seq=count.seq + 1)  # It follows the command's earlier operations.
+    change = resolve(transaction, cell, [Event(0, (), 1, count)])
+    return change.delta if change.last == mark_of(count) and not change.is_overwritten else None
+
+
+def compared(transaction: Transaction, cell: LevelCell, line: CountLineRow) -> CountLineRow:
+    """Compare a stocktake line with the stock at its time."""
+    delta = variance(
+        transaction, cell, Count(line.time_us, line.seq, transaction.seq, line.counted)
+    )
+    if delta is None:
+        return replace(line, superseded=True)
+    return expecting_more(
+        transaction, replace(line, expected=line.counted, superseded=False), -delta
+    )
+
+
+def counted(transaction: Transaction, cell: LevelCell, count: Count, delta: int | None) -> Change:
+    """Return the change that applies a count with a known `variance`."""
+    last = transaction.tables.last_counts.get(key_of(cell))
+    # A line of protocol 2 has no seq or time. An overwritten count still contains older movements.
+    if count.seq and (delta is not None or not last or count > count_of(last)):
+        last = mark_of(count)
+    return Change([Event(delta or 0, (), 1, count)], delta or 0, last)
+
+
+def record(
+    transaction: Transaction,
+    operation: Operation,
+    subject: Subject,
+    changes: Mapping[LevelCell, Change],
+    quantity: int = 0,
+) -> None:
+    """Record an operation that applies counts. The caller has checked the stock."""
+    shifts = [(cell, change.delta, 0, 0) for cell, change in changes.items()]
+    transaction.record(operation.kind, operation.about, shifts, subject)
+    transaction.annotate(store_counts(transaction, changes, quantity))
+    update_open_lines(transaction, changes)
+
+
+def store_counts(
+    transaction: Transaction, changes: Mapping[LevelCell, Change], quantity: int = 0
+) -> tuple[Recount, ...]:
+    """Store the levels' new last counts, and return the `recounts` of their effect."""
+    last_counts, recounts = transaction.tables.last_counts, []
+    for cell, change in changes.items():
+        before = last_counts.get(key := key_of(cell))
+        transaction.add_undo(last_counts.put, key, before)
+        last_counts.put(key, change.last)
+        recounts.append(Recount(before, change.last, quantity))
+    return tuple(recounts)
+
+
+def update_open_lines(transaction: Transaction, changes: Mapping[LevelCell, Change]) -> None:
+    """Restore the invariant for open stocktakes, after the changes have been recorded."""
+
+    def revise(cell: LevelCell, line: CountLineRow) -> CountLineRow:
+        change, count = changes[cell], Count(line.time_us, line.seq, 0)
+        if change.last and count < count_of(change.last):
+            return replace(line, superseded=True)
+        if line.superseded:
+            is_revived = line.seq and any(each.overwrites < 0 for each in change.events)
+            return compared(transaction, cell, line) if is_revived else line
+        later = movements_after(count, change.events, key_of(cell))
+        if any(each.overwrites > 0 for each in later):
+            return replace(line, superseded=True)
+        return expecting_more(transaction, line, change.delta - sum([each.delta for each in later]))
+
+    revise_open_lines(transaction, changes, revise, with_superseded=True)

@@ -1,0 +1,206 @@
+"""A level is its latest valid count plus the later movements, or the call is rejected."""
+
+from datetime import timedelta
+
+import pytest
+from inventory_kit import Clock
+
+from distinv import AlreadyExists, InventoryStore, QuantityExceeded, Rejected, calls
+from distinv.inventory.apply import timeline
+from distinv.model import datetime_of
+
+
+class Shop(InventoryStore):
+    def __init__(self):
+        self.time = Clock()
+        super().__init__(clock=self.time)
+
+    def moment(self, minutes=60):
+        """Return a time that is later than all commands so far, and earlier than the next."""
+        self.time.now_us += 2 * minutes * 60_000_000
+        return datetime_of(self.time.now_us) - timedelta(minutes=minutes)
+
+    @property
+    def mugs(self):
+        return self.level("MUG").on_hand
+
+
+@pytest.fixture
+def shop():
+    with Shop() as shop:
+        shop.put_location("kiosk")
+        shop.put_item("MUG")
+        shop.put_item("CUP")
+        shop.receive({"MUG": 20, "CUP": 20})
+        yield shop
+        assert shop.machine.problems() == []
+
+
+@pytest.fixture(params=["stocktake", "set_on_hand"])
+def count(request, shop):
+    def count(units, at=None, before=(), after=()):
+        steps = [calls.set_on_hand("MUG", units, force=True, reason="count", occurred_at=at)]
+        if request.param == "stocktake":
+            sheet = shop.open_count()
+            steps = [
+                calls.record_count(sheet, {"MUG": units}, occurred_at=at),
+                calls.apply_count(sheet),
+            ]
+        return shop.execute([*before, *steps, *after]).seq
+
+    return count
+
+
+def test_back_dated_count_keeps_later_sales(shop, count):
+    morning = shop.moment()
+    shop.purchase({"MUG": 5})
+    count(19, morning, before=[calls.purchase({"MUG": 1})])
+    assert shop.mugs == 13
+
+
+def test_superseded_count_applies_once_the_later_count_is_reversed(shop, count):
+    monday = shop.moment()
+    tuesday = count(11)
+    count(18, monday)
+    assert shop.mugs == 11
+    shop.reverse(tuesday)
+    assert shop.mugs == 18
+
+
+@pytest.mark.parametrize("wrong", [20, 28])
+def test_reversed_count_releases_the_delivery_that_it_absorbed(shop, count, wrong):
+    delivered = shop.moment()
+    seq = count(wrong)
+    shop.receive({"MUG": 100}, occurred_at=delivered)
+    shop.reverse(seq)
+    assert shop.mugs == 120
+
+
+def test_reversed_count_does_not_revive_a_reversed_delivery(shop, count):
+    delivery = shop.receive({"MUG": 100}).seq
+    seq = count(28)
+    shop.reverse(delivery)
+    shop.reverse(seq)
+    assert shop.mugs == 20
+
+
+def test_count_contains_only_the_earlier_operations_of_its_command(shop, count):
+    seq = count(10, before=[calls.receive({"MUG": 7})], after=[calls.purchase({"MUG": 1})])
+    wrong = count(99)
+    redo = shop.reverse(seq).seq
+    shop.reverse(wrong)
+    assert shop.mugs == 20
+    shop.reverse(redo)
+    assert shop.mugs == 9
+
+
+def test_count_contains_a_recent_movement_that_was_entered_before_it(shop, count):
+    delivered, counted = shop.moment(1), shop.moment(1)
+    shop.receive({"MUG": 5}, occurred_at=delivered)
+    count(25, counted)
+    assert shop.mugs == 25
+
+
+def test_count_cannot_lie_in_the_future(shop, count):
+    count(20, shop.moment() + timedelta(days=365))
+    shop.purchase({"MUG": 5}, occurred_at=shop.moment())
+    assert shop.mugs == 15
+
+
+def test_late_shipment_of_a_backorder_needs_no_stock_if_a_count_contains_it(shop, count):
+    order, shipped = shop.backorder({"MUG": 25}), shop.moment()
+    count(0)
+    assert shop.fulfill(order, occurred_at=shipped).state == "fulfilled"
+    assert shop.mugs == 0
+
+
+def test_count_before_an_overwrite_is_superseded_and_cannot_be_reversed(shop, count):
+    seq, then = count(28), shop.moment()
+    overwrite = shop.set_on_hand("MUG", 7, force=True).seq
+    with pytest.raises(Rejected, match="Count it again"):
+        shop.reverse(seq)
+    hidden = count(3, then)
+    assert shop.mugs == 7
+    shop.reverse(overwrite)
+    assert shop.mugs == 3
+    shop.reverse(hidden)
+    shop.reverse(seq)
+    assert shop.mugs == 20
+
+
+def test_count_is_rejected_across_a_change_of_unit(shop, count):
+    then = shop.moment()
+    shop.purchase({"MUG": 20})
+    shop.put_item("MUG", unit="box")
+    with pytest.raises(Rejected, match="Count it again"):
+        count(25, then)
+
+
+def test_count_reads_only_the_history_after_its_time_and_within_a_budget(shop, count, monkeypatch):
+    monkeypatch.setattr(timeline, "BUDGET", 500)
+    long_ago = shop.moment()
+    for _ in range(100):
+        shop.receive({"MUG": 1})
+    with pytest.raises(Rejected, match="or count again"):
+        count(20, long_ago)
+    for seq in count(1, shop.moment()), count(2):
+        shop.reverse(seq)
+    assert shop.mugs == 120
+
+
+def test_correction_gives_each_operation_its_own_time(shop, count):
+    earlier = shop.moment()
+    count(20)
+    both = [calls.receive({"MUG": 5}, occurred_at=earlier), calls.receive({"MUG": 3})]
+    seq = shop.execute(both).seq
+    with pytest.raises(Rejected, match="ambiguous"):
+        shop.reverse(seq, {"MUG": 2})
+    shop.reverse(seq)
+    assert shop.mugs == 20
+
+
+def test_late_sale_with_locations_is_rejected_if_the_choice_matters(shop, count):
+    options = {"locations": ["kiosk", "main"], "occurred_at": shop.moment()}
+    shop.set_on_hand("MUG", 0, location="kiosk", force=True, reason="count")
+    with pytest.raises(Rejected, match="Name the location"):
+        shop.ship({"MUG": 5}, **options)
+    count(15)
+    shop.ship({"MUG": 5}, **options)
+    assert shop.mugs == 15
+
+
+def test_return_replaces_a_plain_reversal_that_restocked_nothing(shop, count):
+    sale = shop.purchase({"MUG": 3}).seq
+    count(17)
+    shop.reverse(sale)
+    assert shop.mugs == 17
+    shop.reverse(sale, {"MUG": 1}, reason="returned")
+    shop.reverse(sale, reason="returned")
+    with pytest.raises(AlreadyExists):
+        shop.reverse(sale, reason="returned")
+    assert shop.mugs == 20
+
+
+@pytest.mark.parametrize("how", [{}, {"restock": False}, {"location": "kiosk"}])
+def test_reversing_a_return_restores_as_much_allowance_as_it_reverses(shop, how):
+    sale = shop.purchase({"MUG": 3}).seq
+    mistake = shop.reverse(sale, {"MUG": 3}, **how).seq
+    shop.reverse(mistake, {"MUG": 1})
+    with pytest.raises(QuantityExceeded):
+        shop.reverse(sale, {"MUG": 2})
+    rest = shop.reverse(mistake).seq
+    shop.reverse(sale, {"MUG": 3})
+    with pytest.raises(QuantityExceeded):
+        shop.reverse(rest)
+    assert (shop.mugs, shop.available("MUG")) == (20, 20)
+
+
+@pytest.mark.parametrize("sku", ["MUG", "CUP"])
+def test_item_that_left_in_an_exchange_can_be_returned_once(shop, count, sku):
+    sale = shop.purchase({sku: 1}).seq
+    exchange = shop.execute([calls.reverse(sale, {sku: 1}), calls.ship({"MUG": 1})]).seq
+    count(19)
+    shop.reverse(exchange, {"MUG": 1})
+    with pytest.raises(QuantityExceeded):
+        shop.reverse(exchange, reason="returned")
+    assert (shop.mugs, shop.available("CUP")) == (20, 20)
