@@ -3,11 +3,17 @@
 from datetime import timedelta
 
 import pytest
-from inventory_kit import Clock
+from inventory_kit import Clock, Log, outcome
 
 from distinv import AlreadyExists, InventoryStore, QuantityExceeded, Rejected, calls
+from distinv.api.backend import backend_of
+from distinv.api.blocking import run_now
+from distinv.api.calls import together
 from distinv.inventory.apply import timeline
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
 from distinv.model import datetime_of
+from distinv.wire.batch import ClusterSettings
 
 
 class Shop(InventoryStore):
@@ -165,8 +171,89 @@ def test_late_sale_with_locations_is_rejected_if_the_choice_matters(shop, count)
     with pytest.raises(Rejected, match="Name the location"):
         shop.ship({"MUG": 5}, **options)
     count(15)
-    shop.ship({"MUG": 5}, **options)
+    sale = shop.ship({"MUG": 5}, **options).seq
     assert shop.mugs == 15
+    shop.reverse(sale, {"MUG": 1})
+    assert shop.mugs == 16
+
+
+def test_late_sale_does_not_fall_back_to_a_location_that_never_had_the_item(shop):
+    sold = shop.moment()
+    shop.purchase({"MUG": 20})
+    shop.set_on_hand("MUG", 0, location="kiosk", force=True, reason="count")
+    with pytest.raises(Rejected, match="Name the location"):
+        shop.ship({"MUG": 5}, locations=["main", "kiosk"], occurred_at=sold)
+
+
+def test_count_that_is_reversed_in_parts_never_happened(shop, count):
+    delivered = shop.moment()
+    seq = count(28)
+    shop.receive({"MUG": 100}, occurred_at=delivered)
+    shop.reverse(seq, {"MUG": 3})
+    assert shop.mugs == 25
+    rest = shop.reverse(seq).seq
+    assert shop.mugs == 120
+    shop.reverse(rest)
+    assert shop.mugs == 25
+
+
+@pytest.mark.parametrize(
+    ("old", "seq"),
+    [([], 3), ([calls.reverse(3, {"MUG": 3})], 3), ([calls.reverse(3), calls.reverse(4)], 5)],
+)
+def test_count_of_protocol_3_can_be_reversed_after_the_upgrade(old, seq):
+    log, wrong = Log(), calls.set_on_hand("MUG", 28, force=True, reason="count")
+    log.append(ClusterSettings(3))
+    session, steps = log.open(), [calls.put_item("MUG"), calls.receive({"MUG": 20}), wrong, *old]
+    for number, call in enumerate(steps, 1):
+        log.send(session, number, call)
+    log.append(ClusterSettings(4))
+    assert outcome(log.send(session, len(steps) + 1, calls.reverse(seq))).levels[0].on_hand == 20
+    assert log.machine.problems() == []
+
+
+def test_movement_between_two_counts_of_one_command_is_not_lost(shop, count):
+    draft = shop.open_count()
+    seq = count(10, after=[calls.purchase({"MUG": 1}), calls.record_count(draft, {"MUG": 9})])
+    shop.discard_count(draft)
+    undo = shop.reverse(seq).seq
+    with pytest.raises(Rejected, match="ambiguous"):
+        shop.reverse(undo)
+
+
+def test_count_is_rejected_only_if_it_needs_archived_history(shop, count):
+    before = shop.moment()
+    record = shop.machine.last_record(shop.purchase({"MUG": 5}).seq)
+    after = shop.moment(minutes=10_000)
+    archive = Archive(record.seq, fingerprint(record), 0, 40)
+    run_now(backend_of(shop).send(together((archive,), None), None))
+    shop.purchase({"MUG": 1})
+    with pytest.raises(Rejected, match="archived or lost"):
+        count(19, before)
+    seq = count(12, after)
+    assert shop.mugs == 11
+    shop.reverse(seq)
+    assert shop.mugs == 14
+
+
+def test_command_pays_only_once_for_reading_its_own_operations(shop, monkeypatch):
+    monkeypatch.setattr(timeline, "BUDGET", 1_000)
+    about = {"force": True, "reason": "count", "occurred_at": shop.moment()}
+    steps = []
+    for sku in map(str, range(30)):
+        steps += calls.put_item(sku), calls.receive({sku: 1}), calls.set_on_hand(sku, 5, **about)
+    assert {level.on_hand for level in shop.execute(steps).levels} == {6}
+
+
+def test_restoring_allowances_is_within_the_budget(shop, monkeypatch):
+    lines = dict.fromkeys(map(str, range(40)), 1)
+    shop.execute([*map(calls.put_item, lines), calls.receive(lines)])
+    sale = shop.purchase(lines).seq
+    undo = [calls.reverse(shop.reverse(sale, {sku: 1}).seq) for sku in lines]
+    monkeypatch.setattr(timeline, "BUDGET", 1_000)
+    with pytest.raises(Rejected, match="fewer lines"):
+        shop.execute(undo)
+    shop.execute(undo[:5])
 
 
 def test_return_replaces_a_plain_reversal_that_restocked_nothing(shop, count):

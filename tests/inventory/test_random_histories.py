@@ -40,10 +40,11 @@ class History:
         self.log.append(ClusterSettings(2, ()))
         self.session = self.log.open()
         self.send(OPENING)
-        for _ in range(50):
-            self.step()
-        self.log.append(ClusterSettings(3, ()))
-        self.commands.protocol = 3
+        for protocol in (3, 4):
+            for _ in range(50):
+                self.step()
+            self.log.append(ClusterSettings(protocol, ()))
+            self.commands.protocol = protocol
 
     def send(self, call: calls.Call[Any]) -> bytes:
         self.number += 1

@@ -127,6 +127,17 @@ def test_one_bit_of_the_state_row_is_corrected(shop, path, new):
         salvage(path, new.with_name("other"))
 
 
+def test_count_cannot_be_dated_before_a_salvage(path, new):
+    tamper(path, LOSE_BLOCK, "DELETE FROM levels WHERE sku = 'SKU-0015'", "DELETE FROM last_counts")
+    salvage(path, new)
+    with opened(new) as store:
+        count, lines = store.open_count(), {"SKU-0015": 7}
+        with pytest.raises(errors.Rejected, match="archived or lost"):
+            store.record_count(count, lines, occurred_at=datetime(2020, 1, 1, tzinfo=UTC))
+        store.record_count(count, lines, occurred_at=datetime.fromtimestamp(NOW_US / 1e6 - 1, UTC))
+        assert store.apply_count(count).levels[0].on_hand == 7
+
+
 def test_calls_that_need_lost_history_are_refused(shop, path, new, tmp_path):
     tamper(path, LOSE_BLOCK)
     found = salvage(path, new)

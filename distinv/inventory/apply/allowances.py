@@ -17,7 +17,6 @@ from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.protocol.commands import Kind
 from distinv.inventory.protocol.history import (
-    NON_MOVING_KINDS,
     Effect,
     PartlyReversed,
     Record,
@@ -50,13 +49,15 @@ class Allowance:
 
     def _find_lines(self) -> dict[LineId, Line]:
         is_new = self._transaction.protocol >= Since.ONE_COUNT_RULE
+        if is_new:
+            _charge(self._transaction, self.record)
         shipped = shipped_by(self.record) if is_new or is_sale(self.record) else {}
         moved: Counter[tuple[str, str]] = Counter()
         unmoved: Counter[tuple[str, str]] = Counter()
         for effect in self.record.effects:
             for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
                 moved[line.sku, line.location] += line.delta
-            if is_new and effect.kind not in NON_MOVING_KINDS:
+            if is_new and (effect.kind == Kind.REVERSE or is_count(effect)):
                 unmoved.update(self._unmoved(effect))
         lines: dict[LineId, Line] = {}
         for key, delta in moved.items():
@@ -71,10 +72,11 @@ class Allowance:
     def _unmoved(self, effect: Effect) -> Counter[tuple[str, str]]:
         """Return the units that an effect has where it did not change the stock. A count has 1."""
         subject = effect.subject
-        if not isinstance(subject, Reversed | PartlyReversed):
-            return Counter([(each.sku, each.location) for each in effect.lines if is_count(effect)])
         units = Counter([(each.sku, each.location) for each in effect.lines])
-        if not any(each.delta for each in effect.lines) and (sale := self._record(subject.seq)):
+        if not isinstance(subject, Reversed | PartlyReversed):
+            return units
+        if {each.delta for each in effect.lines} == {0} and (sale := self._record(subject.seq)):
+            _charge(self._transaction, sale)
             after = Counter(shipped_by(sale))
             if isinstance(subject, PartlyReversed):
                 after &= Counter({each[:2]: each[2] for each in subject.lines})
@@ -105,13 +107,18 @@ class Allowance:
     def left(self, done: Totals) -> Totals:
         return {key: line.units - done.get(key, 0) for key, line in self.lines.items()}
 
+    def is_completed_by(self, done: Totals) -> bool:
+        """Return whether these totals are the first that leave nothing to reverse."""
+        by_seq = self._transaction.tables.ledger.reverser_of(self.record.seq)
+        return not by_seq and not any(self.left(done).values())
+
     def store(self, done: Totals) -> Reversed | PartlyReversed:
         """Store new totals, and return the subject of the effect that records them."""
         transaction, seq = self._transaction, self.record.seq
         ledger, parts = transaction.tables.ledger, transaction.tables.partial_reversals
         if (by_seq := ledger.reverser_of(seq)) == transaction.seq:
             raise OperationRejected(Reason.ALREADY_REVERSED, seq, by_seq)
-        if not by_seq and not any(self.left(done).values()):
+        if self.is_completed_by(done):
             transaction.add_undo(ledger.unmark_reversed, seq)
             ledger.mark_reversed(seq, transaction.seq)
             return Reversed(seq)
@@ -131,6 +138,7 @@ class Allowance:
         levels = {key[:2] for key, line in self.lines.items() if not line.is_shipped}
         stored = []
         for record in filter(None, map(self._record, dict.fromkeys(seqs))):
+            _charge(transaction, record)
             other = Allowance(transaction, record)
             earlier, later, now = other.done(own - 1), other.done(own), other.done(transaction.seq)
             new = dict(now)
@@ -152,6 +160,12 @@ class Allowance:
         if all(units == self.lines[key].units for key, units in own.items()):
             return None
         return Counter({(*key[:2], gives): own[key] for key in own for gives in (True, False)})
+
+
+def _charge(transaction: Transaction, record: Record) -> None:
+    """Charge a pass over a record, which each operation of a command may repeat."""
+    sizes = [1 + len(each.lines) for each in record.effects if each.kind != Kind.KEY]
+    Timeline.of(transaction).charge(sum(sizes))
 
 
 def _take(pool: Counter[object] | None, source: object, units: int) -> int:

@@ -48,39 +48,54 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
     seq, on_hand, last = cell.chain, cell.on_hand, transaction.tables.last_counts.get(key)
     events: list[Event] = []
     is_valid: dict[int, bool] = {}
+    withdrawn: set[Count] = set()
     undone: list[Event] = []
-    latest, more = None, new
+    latest, more, is_newest = None, new, True
     while True:
         events += more
         for event in reversed(more):  # The newest mention of a count says whether it is valid.
-            if event.count and is_valid.setdefault(event.count.applied_seq, event.overwrites > 0):
-                latest = event.count if not latest or event.count[:3] > latest[:3] else latest
+            if count := event.count:
+                (withdrawn.add if event.overwrites < 0 else withdrawn.discard)(count)
+                if is_valid.setdefault(count.applied_seq, event.overwrites > 0):
+                    latest = count if not latest or count[:3] > latest[:3] else latest
+            elif event.overwrites < 0:
+                undone.append(event)
         base = last and count_of(last)
         is_current = last is not _UNKNOWN and (not base or is_valid.get(base.applied_seq, True))
-        undone += [each for each in more if each.overwrites < 0 and not each.count]
-        if base and undone:  # A reversed `set_on_hand` may have kept the count from taking effect.
-            timeline.charge(len(undone))
-            hiding = movements_after(base, undone, key)
-            is_current &= all(each.moments[0].seq > base.applied_seq for each in hiding)
+        if is_current and (undone or withdrawn):
+            timeline.charge(len(undone) + len(withdrawn))
+            is_current = _is_reliable(base, withdrawn, undone, key)
         if is_current and (not latest or (base and base[:3] > latest[:3])):
             break
         if latest and timeline.is_before(seq, latest):
             base, on_hand, last = latest, latest.quantity, mark_of(latest)
             break
-        if not seq:
+        if not seq and not latest:
             base = last = None
             break
         booking = timeline.step(cell, seq)
         more = timeline.events(booking, key)
         if any(each.count for each in more):
-            is_newest = not any(each.count for each in events[len(new) :])
-            last = _last_before(booking, key, last, is_newest=is_newest)
+            last, is_newest = _last_before(booking, key, last, is_newest=is_newest), False
         _, effect, at = booking.lines[key][0]
         seq, on_hand = effect.lines[at].previous, effect.lines[at].on_hand - effect.lines[at].delta
     later = movements_after(base, events, key)
     is_overwritten = seq != cell.chain and sum([each.overwrites for each in later]) > 0
     on_hand += sum([each.delta for each in later])
     return Change(new, on_hand - cell.on_hand, last, is_overwritten)
+
+
+def _is_reliable(base: Count | None, withdrawn: set[Count], undone: list[Event], key: Key) -> bool:
+    """Return whether a figure in the ledger is really based on its last count.
+
+    Protocol 3 may have forgotten a later count, and a `set_on_hand` that has since been undone may
+    have kept the count from taking effect.
+    """
+    if not base:
+        return not withdrawn
+    return all(each[:3] <= base[:3] for each in withdrawn) and all(
+        each.moments[0].seq > base.applied_seq for each in movements_after(base, undone, key)
+    )
 
 
 def _last_before(

@@ -7,7 +7,7 @@ count already contains it; see `counting`. `allowances` limits the quantities.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from functools import partial
 from typing import TypeAlias
 
@@ -15,16 +15,8 @@ from msgspec.structs import replace
 
 from distinv.inventory.apply import counting, protocol_3
 from distinv.inventory.apply.allowances import Allowance, Totals
-from distinv.inventory.apply.amounts import (
-    Amounts,
-    check_within,
-    spread,
-)
-from distinv.inventory.apply.late import (
-    Timing,
-    already_counted,
-    key_of,
-)
+from distinv.inventory.apply.amounts import Amounts, check_within, spread
+from distinv.inventory.apply.late import Timing, already_counted, key_of
 from distinv.inventory.apply.timeline import Booking, Timeline
 from distinv.inventory.apply.transaction import (
     OperationRejected,
@@ -47,7 +39,6 @@ from distinv.inventory.protocol.history import (
     RETURNED,
     SALE_KINDS,
     Record,
-    Subject,
     is_count,
     is_sale,
     takes_back,
@@ -87,11 +78,10 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
     wanted = _wanted(allowance, operation.lines, left, of_sale=of_sale)
     deltas = _deltas(transaction, operation, allowance, wanted)
     total = done | {key: done.get(key, 0) + units for key, units in wanted.items()}
-    store = partial(allowance.store, total)
     is_movement = is_return or isinstance(about.occurred, NeverLate)
     has_counts = not of_sale and any(each.recounts or is_count(each) for each in record.effects)
     if is_new and (has_counts or not is_movement):
-        _correct(transaction, record, about, deltas, store, has_counts=has_counts)
+        _correct(transaction, allowance, about, deltas, total, has_counts=has_counts)
     else:
         if not is_new:
             protocol_3.withdraw_counts(transaction, deltas, record.seq)
@@ -100,6 +90,7 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
             timing = protocol_3.timing_of(transaction, record)
         _check(transaction, deltas, timing.uncounted(deltas.items()))
         is_marked = is_new and is_return and about.reason != RETURNED
+        store = partial(allowance.store, total)
         timing.record(Kind.REVERSE, about, _shifts(deltas), store, is_return=is_marked)
     for subject in allowance.give_back(done, total) if is_new else ():
         transaction.record(Kind.REVERSE, about, subject=subject)
@@ -107,25 +98,26 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
 
 def _correct(
     transaction: Transaction,
-    record: Record,
+    allowance: Allowance,
     about: Metadata,
     deltas: Deltas,
-    store: Callable[[], Subject],
+    total: Totals,
     *,
     has_counts: bool,
 ) -> None:
     """Book a correction, so that the levels are as if the mistake had never been entered."""
-    timeline, mistake = Timeline.of(transaction), Booking(record)
+    timeline, mistake = Timeline.of(transaction), Booking(allowance.record)
+    is_last = has_counts and allowance.is_completed_by(total)
     changes: dict[LevelCell, counting.Change] = {}
     for cell, delta in deltas.items():
-        events = timeline.correction(mistake, key_of(cell), delta)
+        events = timeline.correction(mistake, key_of(cell), delta, is_last=is_last)
         changes[cell] = counting.resolve(transaction, cell, events)
         if changes[cell].is_overwritten:
             raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
     _check(transaction, deltas, [(cell, change.delta) for cell, change in changes.items()])
     counted = {cell: deltas[cell] - change.delta for cell, change in changes.items()}
     with already_counted(transaction, about, counted):
-        transaction.record(Kind.REVERSE, about, _shifts(deltas), store())
+        transaction.record(Kind.REVERSE, about, _shifts(deltas), allowance.store(total))
         if has_counts or any(each.count for change in changes.values() for each in change.events):
             transaction.annotate(counting.store_counts(transaction, changes))
     counting.update_open_lines(transaction, changes)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from distinv.inventory.apply.holds import create
-from distinv.inventory.apply.late import Timing, key_of
+from distinv.inventory.apply.late import Timing, key_of, late_time
+from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -17,6 +18,7 @@ from distinv.inventory.protocol.commands import ReserveFrom, ShipFrom
 from distinv.inventory.protocol.outcomes import ShortageRow, State
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import COUNT_MAX, LevelCell
+from distinv.inventory.state.horizon import NEVER
 from distinv.wire.versions import Since
 
 _NAMED_LOCATIONS = 8
@@ -62,15 +64,18 @@ def _allocate(
         names = list(dict.fromkeys(sourcing.locations))
         sellable = [name for name in names if tables.location(name).sellable]
         transaction.weight += len(wanted) * len(names) // 4
+        is_late = late_time(operation.about, transaction.time_us) != NEVER
+        is_checked = is_late and transaction.protocol >= Since.ONE_COUNT_RULE
+        empty = _never_stocked(transaction, wanted, sellable, timing) if is_checked else ()
 
         def offer(sku: str, name: str) -> int:
             cell = tables.level(sku, name)
-            return max(0, supply(cell) - taken.get(cell, 0))
+            return 0 if cell in empty else max(0, supply(cell) - taken.get(cell, 0))
 
         chosen = _choose(wanted, sellable, sourcing.split, offer)
         named = dict(taken)
         short += _take(transaction, wanted, chosen, _label(chosen or names), offer, taken)
-        for cell in taken if transaction.protocol >= Since.ONE_COUNT_RULE else ():
+        for cell in taken if is_checked else ():
             if taken[cell] != named.get(cell) and timing.is_counted(cell):
                 _check_certain(transaction, cell, sellable, timing)
     if short:
@@ -81,13 +86,27 @@ def _allocate(
     return taken
 
 
+def _never_stocked(
+    transaction: Transaction, wanted: dict[str, int], names: list[str], timing: Timing
+) -> set[LevelCell]:
+    """Return the counted levels that never had their item, where another counted level had it."""
+    found: set[LevelCell] = set()
+    for sku in wanted:
+        cells = list(filter(timing.is_counted, [transaction.tables.level(sku, at) for at in names]))
+        empty = [cell for cell in cells if not Timeline.of(transaction).was_stocked(cell)]
+        found.update(empty if empty != cells else ())
+    return found
+
+
 def _check_certain(
     transaction: Transaction, cell: LevelCell, names: list[str], timing: Timing
 ) -> None:
     """Reject a late sale from a counted level if it may have left from an uncounted one."""
+    was_stocked = Timeline.of(transaction).was_stocked
+    is_empty = not was_stocked(cell)
     for name in names:
         other = transaction.tables.level(cell.item.sku, name)
-        if other.on_hand and not timing.is_counted(other):
+        if not timing.is_counted(other) and (was_stocked(other) if is_empty else other.on_hand):
             raise OperationRejected(Reason.LOCATION_UNCERTAIN, *key_of(cell), name)
 
 

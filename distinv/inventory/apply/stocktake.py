@@ -13,10 +13,7 @@ import msgspec
 
 from distinv.inventory.apply import counting, protocol_3
 from distinv.inventory.apply.holds import release
-from distinv.inventory.apply.late import (
-    Timing,
-    count_time,
-)
+from distinv.inventory.apply.late import Timing, count_time
 from distinv.inventory.apply.timeline import Count
 from distinv.inventory.apply.transaction import (
     OperationRejected,

@@ -9,7 +9,8 @@ on how a server has stored or cached them, so all servers reject the same comman
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
 import msgspec
@@ -41,6 +42,7 @@ BUDGET = 200_000
 """The history that one command may read, in decoded lines. The costs below use the same unit."""
 _RECORD_COST, _EVENT_COST, _BLOCK_COST = 4, 4, 80
 _BLOCK_SEQS = 64
+_OVERWRITING = Kind.SET_ON_HAND, Kind.APPLY_COUNT
 _DEPTH_MAX = 50
 """Maximum length of a series of reversals in which each reverses the one before."""
 
@@ -61,7 +63,7 @@ class Count(NamedTuple):
     quantity: int = 0
 
 
-class Event(msgspec.Struct, frozen=True):
+class Event(msgspec.Struct, frozen=True, gc=False):
     delta: int
     """The units that were booked. For a count, this is a variance, and nothing has moved."""
     moments: tuple[Moment, ...]
@@ -74,25 +76,34 @@ class Event(msgspec.Struct, frozen=True):
 class Booking:
     """A ledger record, indexed by level."""
 
-    __slots__ = ("counted_at", "events", "lines", "record")
-
     def __init__(self, record: Record) -> None:
         self.record = record
         self.events: dict[Key, list[Event]] = {}
         self.lines: dict[Key, list[tuple[int, Effect, int]]] = {}
         """Each line as the index of its effect, that effect, and its index in the effect."""
-        self.counted_at: dict[Key, int] = {}
-        """The index of the last effect that counted each level."""
-        for number, effect in enumerate(record.effects):
-            subject = effect.subject
+        self.counted_at: dict[Key, list[int]] = {}
+        """The indexes of the effects that counted each level."""
+        self.length = 0
+        self.extend(record.effects)
+
+    def extend(self, effects: Iterable[Effect]) -> None:
+        self.events.clear()
+        for effect in effects:
+            subject, number = effect.subject, self.length
+            self.length += 1
             if effect.kind not in NON_MOVING_KINDS:
                 for at, line in enumerate(effect.lines):
                     key = line.sku, line.location
                     self.lines.setdefault(key, []).append((number, effect, at))
-                    if isinstance(subject, Counted):
-                        self.counted_at[key] = number
+                    if type(subject) is Counted:
+                        self.counted_at.setdefault(key, []).append(number)
             elif isinstance(subject, CountRow) and effect.kind == Kind.RECORD_COUNT:
-                self.counted_at |= {(each.sku, subject.location): number for each in subject.lines}
+                for each in subject.lines:
+                    self.counted_at.setdefault((each.sku, subject.location), []).append(number)
+
+    @cached_property
+    def is_sale(self) -> bool:
+        return is_sale(self.record)
 
 
 class Timeline:
@@ -100,8 +111,10 @@ class Timeline:
 
     def __init__(self, transaction: Transaction) -> None:
         self._transaction = transaction
+        self._salvage = transaction.tables.database.state.salvage
         self._left = BUDGET
-        self._bookings: dict[int, Booking] = {}
+        current = Record(transaction.seq, transaction.time_us, "", ())
+        self._bookings = {current.seq: Booking(current)}
         self._rows: dict[int, Row] = {}
         self._blocks: set[int] = set()
         self._stocktakes: dict[int, dict[str, CountLineRow]] = {}
@@ -122,17 +135,10 @@ class Timeline:
     def booking(self, seq: int) -> Booking | None:
         """Return a command, or None if it is archived or lost. The current one is included."""
         transaction, known = self._transaction, self._bookings.get(seq)
-        if seq == transaction.seq:
-            if known and len(known.record.effects) == len(transaction.effects):
-                return known
-            effects = decode_effects(seq, msgspec.msgpack.encode(transaction.effects))
-            record: Record | None = Record(seq, transaction.time_us, "", effects)
-        elif known:
+        if known and seq == transaction.seq and (new := transaction.effects[known.length :]):
+            known.extend(decode_effects(seq, msgspec.msgpack.encode(new)))
+        if known or (record := transaction.tables.ledger.record(seq, self._rows)) is None:
             return known
-        else:
-            record = transaction.tables.ledger.record(seq, self._rows)
-        if record is None:
-            return None
         cost = 0 if seq // _BLOCK_SEQS in self._blocks else _BLOCK_COST
         self._blocks.add(seq // _BLOCK_SEQS)
         for effect in record.effects:
@@ -144,12 +150,12 @@ class Timeline:
 
     def is_before(self, seq: int, count: Count) -> bool:
         """Return whether the command at `seq` was certainly entered before a count happened."""
+        if seq < self._salvage.seq:  # A salvaged level may lack its last commands.
+            return (self._salvage.time_us, self._salvage.seq) < count[:2]
         if seq <= self._earlier.get(count.time_us, 0):
             return True
-        tables = self._transaction.tables
-        for end in tables.ledger.horizon, tables.database.state.salvage:
-            if seq <= end.seq and (end.time_us, end.seq) < count[:2]:
-                return True
+        if seq <= (horizon := self._transaction.tables.ledger.horizon).seq:
+            return (horizon.time_us, horizon.seq) < count[:2]
         if (booking := self.booking(seq)) is None:
             return False
         if booking.record.time_us < count.time_us:
@@ -160,13 +166,24 @@ class Timeline:
         """Return a command in a level's chain, or reject the command if it cannot be used."""
         item, ledger, booking = cell.item, self._transaction.tables.ledger, self.booking(seq)
         self.charge(_EVENT_COST)
-        if booking is None or key_of(cell) not in booking.lines:
+        if booking is None or seq < self._salvage.seq or key_of(cell) not in booking.lines:
             raise OperationRejected(Reason.HISTORY_MISSING, *key_of(cell))
         if item.version >= seq:
             self.charge(4 * _RECORD_COST)
             if ledger.had_other_unit(item.sku, item.unit, item.scale, seq):
                 raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
         return booking
+
+    def was_stocked(self, cell: LevelCell) -> bool:
+        """Return whether a level may ever have had stock."""
+        seq = cell.chain
+        while seq and not cell.on_hand and (booking := self.booking(seq)):
+            lines = [effect.lines[at] for _, effect, at in booking.lines.get(key_of(cell), ())]
+            self.charge(len(lines))
+            if not lines or any(line.delta for line in lines):
+                break
+            seq = lines[0].previous
+        return bool(seq)
 
     def events(self, booking: Booking, key: Key, depth: int = 0) -> list[Event]:
         """Return the events of a command at one level, in order."""
@@ -177,50 +194,60 @@ class Timeline:
         self.charge(len(booking.events[key]))
         return booking.events[key]
 
-    def correction(self, booking: Booking, key: Key, delta: int, depth: int = 0) -> list[Event]:
-        """Return the events that correct a command by `delta` at one level."""
+    def correction(
+        self, booking: Booking, key: Key, delta: int, depth: int = 0, *, is_last: bool
+    ) -> list[Event]:
+        """Return the events that correct a command by `delta` at one level.
+
+        The last part of a reversal replaces the earlier parts of a count, and withdraws it.
+        """
         events = self.events(booking, key, depth)
-        if delta + sum([each.delta for each in events]):
-            moments = dict.fromkeys([moment for each in events for moment in each.moments])
-            return [Event(delta, tuple(moments))]
-        return [
-            Event(-each.delta, each.moments, -each.overwrites, each.count)
-            for each in reversed(events)
-        ]
+        whole = [Event(-each.delta, each.moments, -each.overwrites, each.count) for each in events]
+        if not (rest := delta + sum([each.delta for each in events])):
+            return whole[::-1]
+        self.charge(sum([len(each.moments) for each in events]))
+        moments = tuple(dict.fromkeys([moment for each in events for moment in each.moments]))
+        if is_last and any(each.count for each in events):
+            return [*whole[::-1], Event(rest, moments)]
+        return [Event(delta, moments)]
 
     def _read(self, booking: Booking, key: Key, depth: int) -> Iterator[Event]:
-        record = booking.record
+        record, counts = booking.record, booking.counted_at.get(key)
         for number, effect, at in booking.lines[key]:
             delta, subject, stated = effect.lines[at].delta, effect.subject, effect.about.occurred
-            # A movement precedes a count that the same command makes later.
-            seq = record.seq - (number < booking.counted_at.get(key, 0))
             if type(stated) is int and stated < record.time_us and effect.kind in LATE_KINDS:
-                moment = Moment(stated, seq, late_time(effect.about, record.time_us) != NEVER)
+                own = Moment(stated, record.seq, late_time(effect.about, record.time_us) != NEVER)
             else:
-                moment = Moment(record.time_us, seq, False)
-            if isinstance(subject, Reversed | PartlyReversed):
-                yield from self._reversal(effect, self.booking(subject.seq), at, moment, depth)
-            elif effect.kind in (Kind.SET_ON_HAND, Kind.APPLY_COUNT):
+                own = Moment(record.time_us, record.seq, False)
+            moments: tuple[Moment, ...] = (own,)
+            if counts and number < counts[-1]:  # It precedes a count in the same command.
+                earlier = own._replace(seq=own.seq - 1)
+                moments = (earlier,) if number < counts[0] else (earlier, own)
+            if isinstance(subject, (Reversed, PartlyReversed)):
+                yield from self._reversal(effect, subject.seq, at, moments, depth)
+            elif effect.kind in _OVERWRITING:
                 count = self._count(record, effect, at)
-                yield Event(delta, (Moment(*count[:2], True) if count else moment,), 1, count)
+                yield Event(delta, (Moment(*count[:2], True),) if count else moments, 1, count)
             elif effect.kind != Kind.ALREADY_COUNTED:
-                yield Event(delta, (moment,))
+                yield Event(delta, moments)
 
     def _reversal(
-        self, effect: Effect, original: Booking | None, at: int, moment: Moment, depth: int
+        self, effect: Effect, seq: int, at: int, moments: tuple[Moment, ...], depth: int
     ) -> list[Event]:
         line, reason = effect.lines[at], effect.about.reason
         key = line.sku, line.location
         moves = effect.is_return or reason == RETURNED or type(effect.about.occurred) is NeverLate
-        if original is None:
+        if moves and not effect.recounts:
+            return [Event(line.delta, moments)]
+        if (original := self.booking(seq)) is None:
             if effect.recounts:
                 raise OperationRejected(Reason.HISTORY_MISSING, *key)
-            return [Event(line.delta, (moment,) if moves else (Moment(0, 0, True), moment))]
+            return [Event(line.delta, (Moment(0, 0, True), *moments))]
         # Protocol 3 did not record `is_return`.
-        moves = moves or (reason not in ("", "correction") and is_sale(original.record))
-        if key not in original.lines or (moves and not effect.recounts):
-            return [Event(line.delta, (moment,))]
-        return self.correction(original, key, line.delta, depth + 1)
+        if key not in original.lines or (reason not in ("", "correction") and original.is_sale):
+            return [Event(line.delta, moments)]
+        is_last = isinstance(effect.subject, Reversed)
+        return self.correction(original, key, line.delta, depth + 1, is_last=is_last)
 
     def _count(self, record: Record, effect: Effect, at: int) -> Count | None:
         """Return the physical count behind a line. Protocols 1 and 2 did not record any."""
