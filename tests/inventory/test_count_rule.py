@@ -134,6 +134,14 @@ def test_count_before_an_overwrite_is_superseded_and_cannot_be_reversed(shop, co
     assert shop.mugs == 20
 
 
+def test_overwritten_line_without_a_variance_does_not_prevent_a_reversal(shop):
+    shop.record_count(sheet := shop.open_count(), {"MUG": 5, "CUP": 20})
+    seq = shop.apply_count(sheet).seq
+    shop.set_on_hand("CUP", 7, force=True)
+    shop.reverse(seq)
+    assert (shop.mugs, shop.available("CUP")) == (20, 7)
+
+
 def test_count_is_rejected_across_a_change_of_unit(shop, count):
     then = shop.moment()
     shop.purchase({"MUG": 20})
@@ -288,6 +296,6 @@ def test_item_that_left_in_an_exchange_can_be_returned_once(shop, count, sku):
     exchange = shop.execute([calls.reverse(sale, {sku: 1}), calls.ship({"MUG": 1})]).seq
     count(19)
     shop.reverse(exchange, {"MUG": 1})
-    with pytest.raises(QuantityExceeded):
+    with pytest.raises(QuantityExceeded, match=r"left to reverse\."):
         shop.reverse(exchange, reason="returned")
     assert (shop.mugs, shop.available("CUP")) == (20, 20)

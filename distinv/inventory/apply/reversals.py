@@ -43,7 +43,6 @@ from distinv.inventory.protocol.history import (
     is_sale,
     takes_back,
 )
-from distinv.inventory.protocol.outcomes import Shortages
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
 from distinv.inventory.state.tables import Shift
@@ -112,7 +111,7 @@ def _correct(
     for cell, delta in deltas.items():
         events = timeline.correction(mistake, key_of(cell), delta, is_last=is_last)
         changes[cell] = counting.resolve(transaction, cell, events)
-        if changes[cell].is_overwritten:
+        if changes[cell].is_overwritten and changes[cell].delta:
             raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
     _check(transaction, deltas, [(cell, change.delta) for cell, change in changes.items()])
     counted = {cell: deltas[cell] - change.delta for cell, change in changes.items()}
@@ -197,7 +196,7 @@ def _wanted(
     if not lines:
         if wanted := {key: left[key] for key in keys if left[key]}:
             return wanted
-        raise OperationRejected(Reason.NOT_RETURNABLE, record.seq, detail=Shortages(()))
+        raise OperationRejected(Reason.NOT_RETURNABLE, record.seq)
     is_transfer = not of_sale and any(effect.kind == Kind.TRANSFER for effect in record.effects)
     if is_transfer and any(line.location is not None for line in lines):
         raise OperationRejected(Reason.TRANSFER_LINE)
