@@ -261,9 +261,8 @@ def encode_within(outcome: Recorded, most_bytes: int) -> bytes:
     if isinstance(outcome, TextRejection | CodedRejection):
         return _encode(Trimmed(outcome.seq, outcome.time_us, outcome.code))
     if outcome.reservations or outcome.counts:
-        data = _encode(msgspec.structs.replace(outcome, levels=()))
-        if len(data) <= most_bytes:
-            return data
+        # A method cannot return without these rows. They fit a message, as their ledger row does.
+        return _encode(msgspec.structs.replace(outcome, levels=()))
     return _encode(Trimmed(outcome.seq, outcome.time_us, "", outcome.replayed))
 
 
