@@ -45,6 +45,8 @@ class FirstPass:
         """The further lines of each item that an `items` file lists more than once."""
         self._invalid: list[tuple[Key, int]] = []
         """The level and number of each invalid line that would have been merged with others."""
+        self._times: dict[Key, int | None] = {}
+        """The `occurred_at` of each level whose lines are added up."""
         self._unreadable: list[Question] = []
         """The error of the first line that cannot be read, if there is one."""
         self.details = ItemDetails(table, tally, only_new=kind.name != "items")
@@ -73,12 +75,20 @@ class FirstPass:
             self._add_up(rows)
         self._levels.clear()
         self._merge_repeated_items()
-        for (sku, location), line in self._invalid:
-            if first := self.named.get(location, {}).get(sku):
-                self.tally.merge(first, line)
         self._spool.flush()
+        self._link_invalid_lines()
         if self.kind.name == "adjust" and not self._has_signs and not table.is_plain:
             self.notes["all quantities are positive, so the import only adds stock"] = None
+
+    def _link_invalid_lines(self) -> None:
+        """Keep a sum from being booked without its invalid lines."""
+        for (sku, location), line in self._invalid if self._adds_up else ():
+            if first := self.named.get(location or MAIN, {}).get(sku):
+                self.tally.merge(first, line)
+        invalid = dict(self._invalid)
+        for row in self._spool if invalid and self.kind.count else ():
+            if wrong := invalid.get(key_of(row)) or invalid.get((row.sku, "")):
+                self.tally.merge(row.line, wrong)
 
     def _rows(self) -> Iterator[Row]:
         try:
@@ -128,7 +138,20 @@ class FirstPass:
             raise NothingToDo(row.skip)
         if self._skips_no_code and "sku" not in row.values:
             raise NothingToDo("without a SKU")
+        if self.kind.name == "set" and "occurred_at" in row.values:
+            if row.values.get("reason") == "count":
+                self.notes["the reported changes leave out counts that have an occurred_at"] = None
+            else:
+                self.notes["occurred_at was ignored in lines whose reason is not 'count'"] = None
+                del row.values["occurred_at"]
         each = self.kind.read(row)
+        if self._adds_up or self.kind.count:
+            at = each.about.occurred_at_us
+            if self._times.setdefault(key_of(each), at) != at:
+                raise InvalidRequest(
+                    f"{each.sku!r} already appears with another occurred_at; give its lines the "
+                    "same time to add them up, or keep only the latest count"
+                )
         if each.written:
             self.table.number_format.note(each.written)
         else:
@@ -137,8 +160,8 @@ class FirstPass:
 
     def _reject(self, row: Row, error: InvalidRequest) -> None:
         self.tally.reject_for(row.line, error)
-        if self._adds_up:
-            location = str(row.values.get("location", MAIN))
+        if self._adds_up or self.kind.count:
+            location = str(row.values.get("location", ""))
             self._invalid.append(((str(row.values.get("sku", "")), location), row.line))
         if not self._unreadable and not isinstance(error, AnswerNeeded):
             self._unreadable.append(Question("line", "", f"line {row.line}: {error}"))

@@ -13,6 +13,7 @@ from typing import Any
 from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import (
+    DistinvError,
     IdempotencyKeyReused,
     InsufficientStock,
     InvalidRequest,
@@ -31,12 +32,13 @@ from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, Batch, Import, 
 from distinv.files.names import Names
 from distinv.files.order_booking import OrderBooking
 from distinv.files.order_import import OrderImport
-from distinv.files.preview import Key
+from distinv.files.preview import Key, key_of
 from distinv.files.reimport import id_after_undos, still_booked, was_used
 from distinv.files.table import ReadingOptions
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import Count, ImportReport, Location
 
@@ -264,9 +266,9 @@ async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool
         show(job.tally.settled, job.first_pass.lines)
 
 
-async def _consume_key(backend: Backend, job: Import, number: int) -> None:
+async def _consume_key(backend: Backend, job: Import, number: int, part: str = "") -> None:
     """Use up a skipped batch's idempotency key with a no-op, so a rerun cannot apply the batch."""
-    call = job.placeholder(number)
+    call = job.placeholder(number, part)
     if call is not None:
         with suppress(IdempotencyKeyReused):
             await backend.end(await backend.begin(call, None))
@@ -290,7 +292,11 @@ async def _complete_batch(
             if backend.is_partitioned:
                 raise
             (row,) = (await backend.query(query_builders.command_at(used.original_seq))).rows
-            job.reconcile(batch, effects_of(row))
+            effects = effects_of(row)
+            if job.is_split_mark(effects[0]):
+                await _send_parts(backend, job, rest.stable_halves(), skip=skip)
+            else:
+                job.reconcile(batch, effects)
             return
         except (Rejected, NotFound, InvalidRequest) as rejection:
             if isinstance(rejection, InsufficientStock) and job.depends_on_order(rest):
@@ -299,12 +305,8 @@ async def _complete_batch(
                 continue
             # A rejection without a seq applies to the whole command, which may be too large.
             whole = type(rejection) is InvalidRequest and rejection.seq is None
-            too_large = whole or isinstance(rejection, TooManyLines)
-            if too_large and (job.kind.name == "items" or not job.has_keys) and rest.rows[1:]:
-                for half in rest.halves():
-                    if skip or not job.tally.rejected:
-                        begun = await backend.begin(job.command(half), None)
-                        await _complete_batch(backend, job, half, begun, skip=skip)
+            if halves := await _split(backend, job, rest, rejection, whole=whole):
+                await _send_parts(backend, job, halves, skip=skip)
                 return
             if whole and rest.rows[1:]:
                 raise  # No particular row is at fault, so none may be skipped.
@@ -317,10 +319,36 @@ async def _complete_batch(
             rest = await backend.run_blocking(partial(job.without_rejected, rest, rejection))
             if not skip:
                 return
-            if rest is None and (job.tally.keeps_problems or batch.number == 1):
-                await _consume_key(backend, job, batch.number if job.tally.keeps_problems else 0)
+            if rest is None and job.tally.keeps_problems:
+                await _consume_key(backend, job, batch.number, batch.part)
+            elif rest is None and batch.number == 1 and not batch.part:
+                await _consume_key(backend, job, 0)
         if rest is not None:
             begun = await backend.begin(job.command(rest), None)
+
+
+async def _split(
+    backend: Backend, job: Import, batch: Batch, error: DistinvError, *, whole: bool
+) -> Sequence[Batch]:
+    """Return the parts in which to retry a rejected batch, or nothing if that would not help."""
+    too_large = isinstance(error, TooManyLines) or reason_of(error)[0] == Reason.HISTORY_TOO_LONG
+    if job.kind.name == "items" or not job.has_keys:
+        return batch.halves() if (whole or too_large) and batch.rows[1:] else ()
+    too_long = reason_of(error)[0] in (Reason.HISTORY_TOO_LONG, Reason.TOO_MUCH_WORK)
+    lines = {key_of(row): row.line for row in batch.rows}.values()
+    # A rerun finds the mark in the history, which needs a single cluster.
+    may_split = job.kind.name in ("set", "count") and not backend.is_partitioned
+    if not (too_long and may_split and len(set(lines)) > 1):
+        return ()
+    await backend.end(await backend.begin(job.split_mark(batch), None))
+    return batch.stable_halves()
+
+
+async def _send_parts(backend: Backend, job: Import, parts: Sequence[Batch], *, skip: bool) -> None:
+    for part in parts:
+        if skip or not job.tally.rejected:
+            begun = await backend.begin(job.command(part), None)
+            await _complete_batch(backend, job, part, begun, skip=skip)
 
 
 def _parts(job: Import) -> Iterator[list[Batch]]:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from hashlib import sha256
+from itertools import pairwise
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -20,9 +21,10 @@ from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.errors import Unavailable
 from distinv.files.preview import Key
+from distinv.inventory.protocol.commands import OPERATION_SINCE
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import (
-    SIGNALS,
+    SALE_KINDS,
     Counted,
     Effect,
     KeyUse,
@@ -30,7 +32,13 @@ from distinv.inventory.protocol.history import (
     PartlyReversed,
     Reversed,
 )
-from distinv.inventory.protocol.outcomes import CountRow, CountState, ItemRow, ThresholdRow
+from distinv.inventory.protocol.outcomes import (
+    CountLineRow,
+    CountRow,
+    CountState,
+    ItemRow,
+    ThresholdRow,
+)
 from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS
 
@@ -40,6 +48,7 @@ _ORDER_NOTE = re.compile(r"(?:.*; )?import (.{1,128})", re.DOTALL)
 ORDER_KEY = "import-order/"
 """Start of the key of each command of an `orders` import. Only the note names the import."""
 _UNDO_KEY = "undo-import/"
+_OPERATIONS = frozenset(each.kind for each in OPERATION_SINCE)
 _IMPORTED = frozenset(
     [
         Kind.PUT_ITEM,
@@ -51,7 +60,6 @@ _IMPORTED = frozenset(
         Kind.RECORD_COUNT,
     ]
 )
-_BOOKKEEPING = frozenset([Kind.KEY, *SIGNALS, Kind.REVISE_COUNT])
 _RECENT_IDS = 5
 _RESETS_MAX = 16
 """Number of resets to remember per level. Older ones count as never withdrawn."""
@@ -83,6 +91,16 @@ def import_of(row: HistoryRow) -> str:
     return "" if (batch := _batch_of(*_work_of(row))) is None else batch.import_id
 
 
+def with_restoring(effects: Sequence[Effect]) -> Iterator[tuple[Effect, bool]]:
+    """Yield each effect, and whether it reverses a reversal and restores the original's allowance.
+
+    The new totals of the original then follow, in a `REVERSE` effect without lines.
+    """
+    reversals = [at for at, each in enumerate(effects) if each.kind == Kind.REVERSE]
+    restoring = {at for at, following in pairwise(reversals) if not effects[following].lines}
+    return ((each, at in restoring) for at, each in enumerate(effects))
+
+
 class _Batch(NamedTuple):
     import_id: str
     number: str
@@ -95,13 +113,14 @@ def _work_of(row: HistoryRow) -> tuple[list[Effect], str]:
     """Return the effects of a command's operations, and its key or ""."""
     effects = effects_of(row)
     key = use.key if effects and isinstance(use := effects[-1].subject, KeyUse) else ""
-    return [each for each in effects if each.kind not in _BOOKKEEPING], key
+    return [each for each in effects if each.kind in _OPERATIONS or each.lines], key
 
 
 def _batch_of(effects: Sequence[Effect], key: str) -> _Batch | None:
     """Return the batch of an import that has these effects, or None for any other command."""
     if key.startswith(ORDER_KEY):
         return _Batch(import_in_note(effects[0].about.note), "", True)
+    effects = [each for each in effects if each.kind in _OPERATIONS]
     if not all(each.about.note and each.kind in _IMPORTED for each in effects):
         return None
     if found := _BATCH_KEY.fullmatch(key):
@@ -125,6 +144,14 @@ class Movement(NamedTuple):
     moved: Counter[Key]
     done: dict[Key, int]
     """Number of units of each level that have been reversed."""
+    booked: Counter[Key]
+    """Like `moved`, but including what a count had absorbed. A count without a variance has 1."""
+    times_us: dict[Key, int]
+    """The time at which the last change of each level happened."""
+
+    def left(self, key: Key) -> int:
+        """Return the number of booked units that can still be reversed."""
+        return max(0, abs(self.booked[key]) - self.done.get(key, 0))
 
     def owed(self) -> dict[Key, int]:
         """Return the changes that would complete the reversal, leaving out zeros."""
@@ -148,6 +175,8 @@ class _Reset(NamedTuple):
     name: str
     is_count: bool
     """Whether the servers keep it as the level's last count, which only a reversal withdraws."""
+    time_us: int | None = None
+    """The time of a physical count, which does not replace what happened later."""
 
 
 class Run:
@@ -164,12 +193,14 @@ class Run:
         """The movements by seq."""
         self.reversals: set[int] = set()
         """Seqs of the commands that have reversed a movement, including those of the undo."""
+        self.exchanges: set[int] = set()
+        """Seqs of the reversals that also shipped goods."""
         self.resets: dict[Key, list[_Reset]] = {}
         """The later resets of each level that the import named, except for reversed ones."""
         self.withdrawn: set[str] = set()
         """Names of the undone imports and discarded stocktakes."""
-        self.recorded: dict[int, dict[str, int]] = {}
-        """Seq of each line that was recorded for such a level, by open stocktake and SKU."""
+        self.recorded: dict[int, dict[str, CountLineRow]] = {}
+        """Each line that was recorded for such a level, by open stocktake and SKU."""
         self.units: dict[str, tuple[str, int] | None] = {}
         """Unit and scale of each moved item at the time, or None if the history lacks them."""
         self.other_units: set[str] = set()
@@ -197,6 +228,7 @@ class Run:
             each.name
             for each in self.resets[key]
             if each.read_seq > movement.booked_seq
+            and (each.time_us is None or each.time_us >= movement.times_us.get(key, 0))
             and (each.is_count or each.name not in self.withdrawn)
         ]
         return names[-1] if names else None
@@ -212,6 +244,7 @@ class ImportHistory:
         self.import_id = import_id
         self._after = after
         self._position = 0, 0
+        self._time_us = 0
         self.archived_to = 0
         self.run = Run()
         """The latest run. An id can be applied again once its keys have expired."""
@@ -257,6 +290,7 @@ class ImportHistory:
 
     def _read_command(self, row: HistoryRow) -> None:
         work, key = _work_of(row)
+        self._time_us = row.time_us
         batch = _batch_of(work, key)
         if batch is not None and batch.import_id == self.import_id and row.seq > self._after:
             self._read_batch(row, batch, work)
@@ -265,8 +299,10 @@ class ImportHistory:
                 self.recent_ids = dict.fromkeys([batch.import_id, *self.recent_ids][:_RECENT_IDS])
             if key.startswith(_UNDO_KEY) and work:
                 self._read_undo(row.seq, work)
-            for each in work if self.run.movements else ():
-                self._read_later(row.seq, batch, each)
+            for each, restores in with_restoring(work) if self.run.movements else ():
+                self._read_later(row.seq, batch, each, restores)
+            if row.seq in self.run.reversals and any(each.kind in SALE_KINDS for each in work):
+                self.run.exchanges.add(row.seq)
         for each in work:
             if isinstance(each.subject, ThresholdRow):
                 self.points[each.subject.sku] = each.subject.reorder_point
@@ -292,7 +328,7 @@ class ImportHistory:
             subject = each.subject
             if isinstance(subject, Reversed | PartlyReversed) and subject.seq in run.movements:
                 # The import has returned a part of its own sale, so less remains to be undone.
-                self._read_reversal(row.seq, each, subject)
+                self._read_reversal(row.seq, each, subject, restores=False)
                 continue
             self._add_movement(row.seq, row.seq, each)
             if (item := each.item) is not None:
@@ -305,11 +341,18 @@ class ImportHistory:
 
     def _add_movement(self, seq: int, booked_seq: int, effect: Effect) -> None:
         run = self.run
+        stated = effect.about.occurred
+        time_us = min(stated, self._time_us) if isinstance(stated, int) else self._time_us
         for line in effect.lines:
             if seq not in run.movements:
-                run.movements[seq] = Movement(seq, booked_seq, Counter(), {})
-            run.movements[seq].moved[line.sku, line.location] += line.delta
-            run.resets.setdefault((line.sku, line.location), [])
+                run.movements[seq] = Movement(seq, booked_seq, Counter(), {}, Counter(), {})
+            movement, key = run.movements[seq], (line.sku, line.location)
+            movement.moved[key] += line.delta
+            if effect.kind != Kind.ALREADY_COUNTED:
+                movement.booked[key] += line.delta or bool(effect.recounts)
+                own_us = time_us if movement.is_batch else 0
+                movement.times_us[key] = max(own_us, movement.times_us.get(key, 0))
+            run.resets.setdefault(key, [])
             run.units.setdefault(line.sku, self.unit_of(line.sku))
 
     def _read_undo(self, seq: int, effects: Sequence[Effect]) -> None:
@@ -326,17 +369,18 @@ class ImportHistory:
             if isinstance(each.subject, ThresholdRow):
                 run.reverted.add(each.subject.sku)
 
-    def _read_later(self, seq: int, batch: _Batch | None, effect: Effect) -> None:
+    def _read_later(self, seq: int, batch: _Batch | None, effect: Effect, restores: bool) -> None:
         subject = effect.subject
         if effect.kind == Kind.SET_ON_HAND:
             name = f"seq {seq}" if batch is None else f"import {batch.import_id}"
+            time_us = subject.time_us if isinstance(subject, Counted) else None
             for line in effect.lines:
-                reset = _Reset(seq, seq, name, isinstance(subject, Counted))
+                reset = _Reset(seq, seq, name, time_us is not None, time_us)
                 self._reset((line.sku, line.location), reset)
         elif isinstance(subject, CountRow):
             self._read_stocktake(seq, effect, subject)
         elif isinstance(subject, Reversed | PartlyReversed):
-            self._read_reversal(seq, effect, subject)
+            self._read_reversal(seq, effect, subject, restores)
 
     def _read_stocktake(self, seq: int, effect: Effect, count: CountRow) -> None:
         """Note the resets that a stocktake makes.
@@ -349,26 +393,33 @@ class ImportHistory:
             if not line.seq:  # A reversal does not correct lines from before protocol 3.
                 self._reset((line.sku, count.location), _Reset(seq, seq, name, False))
             elif (line.sku, count.location) in run.resets:
-                recorded[line.sku] = line.seq
+                recorded[line.sku] = line
         for at in effect.lines:  # Only `APPLY_COUNT` has lines.
-            if at.sku in recorded:
-                self._reset((at.sku, at.location), _Reset(seq, recorded[at.sku], name, True))
+            if found := recorded.get(at.sku):
+                reset = _Reset(seq, found.seq, name, True, found.time_us)
+                self._reset((at.sku, at.location), reset)
         if count.state == CountState.DISCARDED:
             run.withdrawn.add(name)
         if count.state != CountState.OPEN:
             del run.recorded[count.id]
 
-    def _read_reversal(self, seq: int, effect: Effect, subject: Reversed | PartlyReversed) -> None:
+    def _read_reversal(
+        self, seq: int, effect: Effect, subject: Reversed | PartlyReversed, restores: bool
+    ) -> None:
         run = self.run
         for line in effect.lines:
             if resets := run.resets.get((line.sku, line.location)):
                 resets[:] = [each for each in resets if each.seq != subject.seq]
-        if subject.seq in run.reversals:
+        # A return of the goods that left in an exchange does not concern the import.
+        is_replacement = subject.seq in run.exchanges and all(at.delta >= 0 for at in effect.lines)
+        if subject.seq in run.reversals and not restores and not is_replacement:
+            # Before protocol 4, the batch stayed reversed, so this command takes its place.
             self._add_movement(seq, subject.seq, effect)
         elif (movement := run.movements.get(subject.seq)) is not None:
             run.reversals.add(seq)
+            movement.done.clear()  # The totals fall when a reversal is reversed.
             if isinstance(subject, Reversed):
-                movement.done.update({key: abs(each) for key, each in movement.moved.items()})
+                movement.done.update(dict.fromkeys(movement.moved, LIMITS.level_max))
             else:
                 movement.done.update({(sku, at): each for sku, at, each in subject.lines})
 

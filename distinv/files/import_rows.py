@@ -318,16 +318,20 @@ def _levels(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
 
 
 def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
-    """Build a single operation that records all the counts.
+    """Build one operation for each time at which items were counted.
 
     Counts for the same SKU are added up, because a later count would otherwise overwrite an earlier
     one.
     """
-    counted: dict[str, int] = {}
-    for row in rows:
-        counted[row.sku] = counted.get(row.sku, 0) + row.quantity
-    lines = tuple([LineRow(sku, quantity) for sku, quantity in counted.items()])
-    return [(commands.RecordCount(count, lines, common), rows)]
+    ops: list[Op] = []
+    by_time = sorted(rows, key=lambda row: row.about.occurred_at_us or 0)
+    for about, group in groupby(by_time, attrgetter("about")):
+        counted: dict[str, int] = {}
+        for row in (group_rows := list(group)):
+            counted[row.sku] = counted.get(row.sku, 0) + row.quantity
+        lines = tuple([LineRow(sku, quantity) for sku, quantity in counted.items()])
+        ops.append((commands.RecordCount(count, lines, _with_defaults(about, common)), group_rows))
+    return ops
 
 
 def _not_zero(check: Callable[[int], None]) -> Callable[[int], None]:
@@ -375,7 +379,7 @@ class FileKind:
     """Id of the stocktake that the rows belong to."""
 
 
-_CHANGE = ("location", "unit", *_ABOUT)
+_CHANGE = ("location", "unit", *_ABOUT, "occurred_at")
 
 FILE_KINDS = (
     FileKind(
@@ -392,7 +396,7 @@ FILE_KINDS = (
     FileKind(
         "receive",
         "receive",
-        Wanted(("sku", "quantity"), (*_CHANGE, "occurred_at"), "changes"),
+        Wanted(("sku", "quantity"), _CHANGE, "changes"),
         _reader_of("quantity"),
         _not_zero(_check_received),
         _merger_of(commands.Receive),
@@ -400,7 +404,7 @@ FILE_KINDS = (
     FileKind(
         "adjust",
         "count",
-        Wanted(("sku", "quantity"), (*_CHANGE, "occurred_at"), "changes"),
+        Wanted(("sku", "quantity"), _CHANGE, "changes"),
         _reader_of("quantity"),
         _not_zero(check_delta),
         _merger_of(commands.Adjust),
@@ -442,7 +446,7 @@ def kind_of(name: str, count: Count | None) -> FileKind:
         return FileKind(
             "count",
             "count",
-            Wanted(("sku", "on_hand"), ("location", "unit"), "stock"),
+            Wanted(("sku", "on_hand"), ("location", "unit", "occurred_at"), "stock"),
             _reader_of("on_hand", location=count.location, only=True),
             _check_on_hand,
             partial(_counted, count.id),

@@ -47,7 +47,16 @@ from distinv.files.spool import Spool
 from distinv.files.table import Table
 from distinv.files.tally import ERRORS_KEPT, Tally
 from distinv.files.units import Units
-from distinv.inventory.protocol.commands import NO_METADATA, Command, Metadata, PutItem
+from distinv.inventory.protocol.commands import (
+    NO_METADATA,
+    Adjust,
+    Command,
+    Kind,
+    LineRow,
+    Metadata,
+    Operation,
+    PutItem,
+)
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import Effect, KeyUse
 from distinv.inventory.protocol.outcomes import Accepted, CountRow
@@ -68,6 +77,8 @@ IN_FLIGHT_MAX = 4
 """Maximum number of batches in flight, so that sending overlaps with applying."""
 ATTEMPTS_MAX = 6
 """Maximum number of attempts per batch. This is enough to outlast a leader election."""
+SPLIT = "split"
+"""The reason that identifies a `split_mark`."""
 
 
 @frozen
@@ -79,8 +90,8 @@ class Batch:
     part: str = ""
     """Suffix added to the idempotency key when an oversized batch is split into parts.
 
-    A rerun may apply a part twice, so batches are split only if that is harmless: for items, and
-    for a `set` import without an id.
+    A rerun may apply a part twice where that is harmless: for items, and for a `set` import without
+    an id. Other batches leave a `split_mark`.
     """
 
     def halves(self) -> tuple[Batch, Batch]:
@@ -90,6 +101,15 @@ class Batch:
             Batch(self.number, first, f"{self.part}a"),
             Batch(self.number, second, f"{self.part}b"),
         )
+
+    def stable_halves(self) -> list[Batch]:
+        """Split by a bit of each level's first line, which skipping other rows does not change."""
+        bits = {key_of(row): row.line >> len(self.part) & 1 for row in reversed(self.rows)}
+        return [
+            Batch(self.number, rows, self.part + name)
+            for bit, name in enumerate("ab")
+            if (rows := [row for row in self.rows if bits[key_of(row)] == bit])
+        ]
 
     def increases_first(self) -> Batch:
         return evolve(self, rows=sorted(self.rows, key=lambda row: row.quantity < 0))
@@ -296,7 +316,7 @@ class Import:
             return ops
         return [(each, rows) for item, rows in ops for each in self.details.complete(item)]
 
-    def placeholder(self, number: int) -> Call[Accepted] | None:
+    def placeholder(self, number: int, part: str = "") -> Call[Accepted] | None:
         """Return a no-op command that uses up the idempotency key of a skipped batch.
 
         This keeps a rerun from applying the skipped rows, which the user is expected to import from
@@ -308,7 +328,23 @@ class Import:
         if known is None or self.kind.name == "items" or not self.has_keys:
             return None
         about = Metadata(note=f"import {self.import_id}")
-        return calls.together([PutItem(known, about=about)], self.key_of(number))
+        return calls.together([PutItem(known, about=about)], self.key_of(number) + part)
+
+    def split_mark(self, batch: Batch) -> Call[Accepted]:
+        """Return a no-op command which uses a batch's key to record that it is sent in parts."""
+        (sku, location), about = (
+            key_of(batch.rows[0]),
+            Metadata(SPLIT, "", f"import {self.import_id}"),
+        )
+        mark: Operation = PutItem(sku, about=about)
+        if self._claims is not None and not self._claims.may("catalogue"):
+            mark = Adjust((LineRow(sku, 1), LineRow(sku, -1)), location, about)
+        return calls.together([mark], self.key_of(batch.number) + batch.part)
+
+    def is_split_mark(self, effect: Effect) -> bool:
+        return effect.about.reason == SPLIT and (
+            self.kind.name in ("set", "count") and effect.kind != Kind.SET_ON_HAND
+        )
 
     def key_of(self, number: int) -> str:
         """Return the idempotency key of a batch."""

@@ -7,7 +7,7 @@ earlier releases have booked.
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
@@ -23,8 +23,14 @@ from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.files.import_history import ORDER_KEY, import_in_note, import_of, undo_reference
 from distinv.files.preview import Key
-from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import Effect, Kind, PartlyReversed, Reversed
+from distinv.files.reversal_totals import ReversalTotals
+from distinv.inventory.protocol.history import (
+    KIND_NAMES,
+    SALE_KINDS,
+    Effect,
+    Kind,
+    Reversed,
+)
 from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import LedgerEntry, Page
@@ -39,7 +45,7 @@ _NUMBER = re.compile(r"(#?)([0-9]+)((?:\.0)?)")
 """Matches a reference in the forms between which spreadsheets and other programs convert."""
 _RECENT_ENTRIES = 200
 _FORMS_MAX = 3
-_SALES = ("ship", "fulfill")
+_SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
 
 
 @define
@@ -78,6 +84,8 @@ class _Comeback(NamedTuple):
     occurred_us: int | None
     reason: str | None
     import_id: str
+    effect: int = 0
+    """Index of the reversal among the effects of its command."""
 
     @property
     def is_cancellation(self) -> bool:
@@ -92,8 +100,6 @@ class _Entries:
     times: dict[int, int | None] = Factory(dict)
     imports: dict[int, str] = Factory(dict)
     """The import that has booked a sale, if there is one."""
-    left: dict[int, Counter[Key]] = Factory(dict)
-    """The units of each sale that the reversals read so far have left."""
     extensions: set[int] = Factory(set)
     comebacks: list[_Comeback] = Factory(list)
     stamps: set[tuple[int, datetime]] = Factory(set)
@@ -113,8 +119,8 @@ class OrderLedger:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._entries: dict[str, _Entries] = {}
-        self._reversed: dict[int, Counter[Key] | None] = {}
-        """Units of each command that are known to have been reversed, or None for all of them."""
+        self._totals = ReversalTotals()
+        self._exhausted: dict[int, dict[Key, int] | None] = {}
         self._undone: dict[int, dict[int, Counter[Key]]] = {}
         """Units of each command that an undo has reversed, by the seq of the undo."""
         self._void: set[int] = set()
@@ -158,6 +164,14 @@ class OrderLedger:
             references = {*references, *[at for each in references for at in self._spelled(each)]}
         await self._load_entries(references, first.as_of - first.archived_to)
         await self._load_withdrawn()
+        # A return may have been reversed by hand, and so without the order's reference.
+        await self.load_reversals(
+            (each.seq, sku)
+            for found in self._entries.values()
+            for each in found.comebacks
+            for sku, _ in each.units or found.sales.get(each.reversed_seq, Counter())
+            if each.reversed_seq
+        )
 
     async def _load_entries(self, references: Collection[str], commands: int) -> None:
         """Scan the ledger if that is cheaper than looking up each reference."""
@@ -204,11 +218,9 @@ class OrderLedger:
         for seq in sorted(seqs):
             for row in (await self._backend.query(query_builders.command_at(seq))).rows:
                 self._imports.update(filter(None, [import_of(row)]))
-                for effect in effects_of(row):
-                    is_undo = effect.about.reference.startswith(undo_reference(""))
-                    if isinstance(subject := effect.subject, _Reversal) and not is_undo:
-                        self._note_reversal(subject)
-                        comeback = _comeback(seq, subject.seq, _units_of(effect), effect)
+                for at, effect, subject in self._totals.read(row):
+                    if not effect.about.reference.startswith(undo_reference("")):
+                        comeback = _comeback(seq, at, subject.seq, effect)
                         self._reversals.setdefault(subject.seq, []).append(comeback)
         await self._complete()
 
@@ -281,33 +293,18 @@ class OrderLedger:
             self._imports.add(import_id)
             for reference in references:
                 self._entries[reference].imports[row.seq] = import_id
-        for effect in effects_of(row):
-            about, subject = effect.about, effect.subject
-            if about.reference not in references or not isinstance(subject, _Reversal):
-                continue
-            found, units = self._entries[about.reference], _units_of(effect)
-            sold = found.sales.get(subject.seq, Counter())
-            before = found.left.get(subject.seq, sold)
-            found.left[subject.seq] = sold - (_reversed_by(subject) or sold)
-            self._note_reversal(subject)
-            if not units:  # The goods were not restocked, so the lines have no quantities.
-                units = before - found.left[subject.seq]
-            elif any(line.delta < 0 for line in effect.lines):
-                continue  # This reverses a delivery whose number is the same as the order's.
-            found.comebacks.append(_comeback(row.seq, subject.seq, units, effect))
+        for at, effect, subject in self._totals.read(row):
+            # A decrease reverses a delivery whose number is the same as the order's.
+            if effect.about.reference in references and all(by.delta >= 0 for by in effect.lines):
+                found = self._entries[effect.about.reference]
+                found.comebacks.append(_comeback(row.seq, at, subject.seq, effect))
 
     def _read_undo(self, row: HistoryRow) -> None:
-        for effect in effects_of(row):
-            if isinstance(subject := effect.subject, _Reversal):
-                self._note_reversal(subject)
-                undone = self._undone.setdefault(subject.seq, {})
-                undone[row.seq] = undone.get(row.seq, Counter()) + _units_of(effect)
-                if isinstance(subject, Reversed):
-                    self._void.add(subject.seq)
-
-    def _note_reversal(self, subject: Reversed | PartlyReversed) -> None:
-        known, units = self._reversed.get(subject.seq, Counter()), _reversed_by(subject)
-        self._reversed[subject.seq] = None if known is None or units is None else known | units
+        for _, effect, subject in self._totals.read(row):
+            undone = self._undone.setdefault(subject.seq, {})
+            undone[row.seq] = undone.get(row.seq, Counter()) + _units_of(effect)
+            if isinstance(subject, Reversed):
+                self._void.add(subject.seq)
 
     # --- results --------------------------------------------------------------------------------
 
@@ -357,6 +354,7 @@ class OrderLedger:
         found = self._entries.get(reference) or _Entries()
         seqs = {seq for seq, _ in found.stamps} | {each.reversed_seq for each in found.comebacks}
         undos = sorted([undo for seq in seqs for undo in self._undone.get(seq, ())])
+        undos += sorted([by for seq in seqs for by in self._totals.withdrawals(seq)])
         stamps = sorted([(seq, time_us_of(at)) for seq, at in found.stamps])
         return order_key(reference, [*stamps, *undos])
 
@@ -366,8 +364,13 @@ class OrderLedger:
             return booked
         booked.imported = set(found.imports)
         comebacks = [*found.comebacks, *self._elsewhere(reference, found.sales)]
-        comebacks.sort(key=lambda each: each.seq)
+        comebacks = list(self._standing(sorted(comebacks, key=lambda each: each.seq), found))
         void = {seq: self._undone_skus(seq, found.imports.get(seq)) for seq in found.sales}
+        for seq, sold in found.sales.items():
+            if any(
+                sold <= self._totals.of(seq, sold, (at + 1, 0)) for at in self._undone.get(seq, ())
+            ):
+                self._void.add(seq)
         sale_of: dict[int, int] = {}
         for each in comebacks:
             sale = sale_of.get(each.reversed_seq, each.reversed_seq)
@@ -412,6 +415,21 @@ class OrderLedger:
                 booked.return_times.add(each.occurred_us)
         return booked
 
+    def _standing(self, comebacks: Iterable[_Comeback], found: _Entries) -> Iterator[_Comeback]:
+        """Yield the comebacks with the units that have not been withdrawn."""
+        totals, taken = self._totals, defaultdict[int, Counter[Key]](Counter)
+        for each in comebacks:
+            units, sale = each.units, each.reversed_seq
+            if not units and (sold := found.sales.get(sale)):  # The goods were not restocked.
+                units = totals.of(sale, sold, (each.seq, each.effect + 1))
+                units -= totals.of(sale, sold, (each.seq, each.effect))
+            if totals.withdrawals(each.seq):
+                earlier = taken[each.seq]
+                share = totals.of(each.seq, units + earlier, is_sale=False) - earlier
+                earlier.update(share)
+                units = units - share
+            yield each._replace(units=units)
+
     def _elsewhere(self, reference: str, sales: Iterable[int]) -> Iterator[_Comeback]:
         """Yield the reversals under other references, also those that repeat an undone one."""
         sources = [(seq, "") for seq in sales]
@@ -438,43 +456,33 @@ class OrderLedger:
         }
 
     def _left(self, seq: int, units: Counter[Key]) -> Counter[Key]:
-        known = self._reversed.get(seq, Counter())
-        return Counter() if known is None else units - known
+        if (most := self._exhausted.get(seq, {})) is None:
+            return Counter()
+        return (units - self._totals.of(seq, units)) & Counter({**units, **most})
 
     def note_exhausted(self, seq: int, left: dict[Key, int] | None) -> None:
         """Record that the servers would reverse only `left` of a sale, or nothing if it is None.
 
         A reversal with a reference of its own is not among the order's entries.
         """
-        sold = next((at.sales[seq] for at in self._entries.values() if seq in at.sales), Counter())
-        lines = tuple([(*key, sold[key] - each) for key, each in (left or {}).items()])
-        self._note_reversal(Reversed(seq) if left is None else PartlyReversed(seq, lines))
+        self._exhausted[seq] = left and {**(self._exhausted.get(seq) or {}), **left}
 
 
-_Reversal = Reversed | PartlyReversed
-
-
-def _comeback(seq: int, reversed_seq: int, units: Counter[Key], effect: Effect) -> _Comeback:
+def _comeback(seq: int, at: int, reversed_seq: int, effect: Effect) -> _Comeback:
     about = effect.about
     is_amendment = about.note.startswith(AMENDED)
     occurred_us = about.occurred_at_us if about.occurred else None
     return _Comeback(
         seq,
         reversed_seq,
-        units,
+        _units_of(effect),
         is_amendment,
         about.reference,
         occurred_us,
         about.reason,
         import_in_note(about.note),
+        at,
     )
-
-
-def _reversed_by(subject: Reversed | PartlyReversed) -> Counter[Key] | None:
-    """Return all the units of a command that have been reversed, or None if nothing is left."""
-    if isinstance(subject, Reversed):
-        return None
-    return Counter({(sku, location): units for sku, location, units in subject.lines})
 
 
 def _units_of(effect: Effect) -> Counter[Key]:

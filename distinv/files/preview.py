@@ -74,7 +74,8 @@ class Preview:
         only the rows that lack stock.
         """
         if self._kind == "set":
-            return self._simulate_set(rows)
+            # Only the servers can compare a count with the stock at its time.
+            return self._simulate_set([row for row in rows if row.about.occurred is None])
         taken: dict[Key, int] = {}
         for row in rows:
             key = row.sku, row.location

@@ -52,6 +52,7 @@ from distinv.inventory.protocol.commands import (
     SetThresholds,
 )
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
+from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import MAIN, Line, Remainder, UndoReport
 
@@ -84,6 +85,9 @@ class _Undo:
         """The reason keeps the reversal of an imported order from counting as a return."""
         self._caution = 1
         """The undo takes at most the available units divided by this number."""
+        self._lines_max = LIMITS.lines_per_command
+        self._blocked: dict[Key, str] = {}
+        """The error for each level that the inventory would not reverse."""
         self._planned: Counter[Key] = Counter()
         """In a dry run, the changes that would have been made so far."""
         self._obstacles: dict[Key, str | int] = {}
@@ -111,8 +115,8 @@ class _Undo:
         if not groups:
             await self._apply(self._plan_item_mark, undone_key(self._history.import_id))
         # Increases come first, because a decrease in another group may need their units.
-        for at, (sign, group) in enumerate(product((+1, -1), groups)):
-            report("undoing the import", at, 2 * len(groups))
+        for at, (sign, group) in enumerate(product((+1, 0, -1), groups)):
+            report("undoing the import", at, 3 * len(groups))
             await self._apply(partial(self._plan_reversals, group, sign))
         for at in range(0, len(skus), _BATCH_ITEMS):
             report("undoing the import", at, len(skus))
@@ -136,6 +140,8 @@ class _Undo:
         for key, obstacle in self._obstacles.items():
             if left[key]:
                 self._remaining[key] = Remainder(*key, left[key], _reason(obstacle, left[key]))
+        for key, error in self._blocked.items():
+            self._remaining[key] = Remainder(*key, left[key], error)
 
     def _check_found(self) -> None:
         history = self._history
@@ -186,9 +192,12 @@ class _Undo:
         """Send a command. Return an error if the next plan may turn out to be the same."""
         try:
             outcome = await self._backend.send(calls.together(operations, key), None)
-        except InsufficientStock:
+        except InsufficientStock as error:
             # Asking for every unit again could keep failing until the tills had sold them all.
             self._caution *= 2
+            if self._caution > LIMITS.level_max:  # Withdrawing a count can take more than it added.
+                self._blocked |= {(at.sku, at.location): str(error) for at in error.shortages}
+                self._caution = 1
             return None
         except (
             AlreadyExists,
@@ -202,6 +211,8 @@ class _Undo:
             return error
         except Rejected as error:
             item = operations[error.operation]
+            if isinstance(item, ReverseLines) and self._narrow(item, error):
+                return None
             if isinstance(error, TooManyKeys) or not isinstance(
                 item, PutItem | PutItemWithBarcodes
             ):
@@ -215,18 +226,38 @@ class _Undo:
             )
         return None
 
+    def _narrow(self, reversal: ReverseLines, error: Rejected) -> bool:
+        """Plan less after an error about a level's history. Return False for any other error."""
+        reason, values = reason_of(error)
+        if reason in (Reason.HISTORY_MISSING, Reason.HISTORY_UNCERTAIN):
+            self._blocked[str(values[0]), str(values[1])] = str(error)
+        elif reason != Reason.HISTORY_TOO_LONG:
+            return False
+        elif self._lines_max > 1:
+            self._lines_max = min(self._lines_max, BATCH_ROWS) // 2
+        else:
+            self._blocked |= {(at.sku, at.location or MAIN): str(error) for at in reversal.lines}
+        return True
+
     # --- planning -------------------------------------------------------------------------------
 
     async def _plan_reversals(self, group: Sequence[Movement], sign: int) -> Sequence[Operation]:
-        """Plan either the increases (`sign` is 1) or the decreases (-1) that reverse a group."""
-        run, owed = self._history.run, [movement.owed() for movement in group]
-        keys = {key: None for each in owed for key, change in each.items() if change * sign > 0}
+        """Plan the increases (`sign` is 1) or the decreases (-1) that reverse a group.
+
+        The sign 0 stands for the lines that changed nothing, but would if a count were reversed.
+        """
+        run, owed = self._history.run, [_with_sign(movement, sign) for movement in group]
+        keys = {key: None for each in owed for key in each if key not in self._blocked}
         levels = {(at.sku, at.location): at for at in await self._open_levels(keys)}
         room = {key: self._room(level, sign) for key, level in levels.items()}
-        operations, lines_left = [], LIMITS.lines_per_command
+        operations, lines_left = [], self._lines_max
+        is_narrowed = self._blocked or self._lines_max < LIMITS.lines_per_command
         for movement, changes in zip(group, owed, strict=True):
             part: dict[Key, int] = {}
-            for key in [key for key in changes if key in room and changes[key] * sign > 0]:
+            for key in [key for key in changes if key in room]:
+                if not sign:
+                    part[key] = 0
+                    continue
                 if reset := run.reset_of(movement, key):
                     self._obstacles[key] = f"the quantity has been replaced by {reset}"
                     continue
@@ -239,7 +270,8 @@ class _Undo:
             if self._dry_run:
                 self._planned.update(part)
             if part and lines_left:
-                is_rest = movement.is_batch and part == changes
+                is_rest = movement.is_batch and part == movement.owed() and not is_narrowed
+                part |= {key: movement.left(key) for key in part if part[key] == changes[key]}
                 lines = () if is_rest else tuple(islice(_lines(part), lines_left))
                 operations.append(ReverseLines(movement.seq, lines, about=self._about))
                 lines_left -= len(lines) or 1
@@ -357,6 +389,12 @@ def _groups(movements: Iterable[Movement]) -> Iterator[list[Movement]]:
         size += len(movement.moved)
     if group:
         yield group
+
+
+def _with_sign(movement: Movement, sign: int) -> dict[Key, int]:
+    """Return the changes with one sign that are owed, and that a reversal can make."""
+    owed = movement.owed() if sign else {key: 0 for key, by in movement.moved.items() if not by}
+    return {key: by for key, by in owed.items() if by * sign >= 0 and movement.left(key)}
 
 
 def _lines(changes: Mapping[Key, int]) -> Iterator[LineRow]:
