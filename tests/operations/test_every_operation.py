@@ -6,8 +6,11 @@ and compared with its declaration.
 
 from __future__ import annotations
 
+import re
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import cache
+from inspect import signature
+from itertools import product
 from pathlib import Path
 from random import Random
 
@@ -15,7 +18,7 @@ import httpx
 import msgspec
 import pytest
 
-from distinv import InvalidRequest, InventoryStore, PartitionedClient
+from distinv import InvalidRequest, InventoryStore, PartitionedClient, Refused
 from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.credentials import RIGHTS, make_claims
@@ -23,7 +26,7 @@ from distinv.inventory.permissions import check_read
 from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import NO_METADATA, Command, Kind, Metadata
-from distinv.inventory.protocol.history import ledger_rows
+from distinv.inventory.protocol.history import LATE_KINDS, ledger_rows
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.partitions.routing import partition_number
 from distinv.testing import MemoryCluster, jumping_clock
@@ -165,6 +168,52 @@ def test_ledger_records_the_declared_kind_and_reason_of_each_operation(name):
         assert reasons <= {operation.about.reason or operation.reason}
 
 
+def late_changes(steps):
+    """Count every level, and then send the last step with an earlier time.
+
+    Return whether it booked a change that a count absorbed, and whether it changed the stock.
+    """
+    operation = operation_of(steps)
+    with run_in_store(steps)[0] as store:
+
+        def stock():
+            return {(at.sku, at.location): at.on_hand for at in store.iter_levels() if at.on_hand}
+
+        before = stock()
+        for item, place in product(store.list_items(), store.list_locations()):
+            on_hand = before.get((item.sku, place.name), 0)
+            store.set_on_hand(item.sku, on_hand, location=place.name, force=True, reason="count")
+        if hasattr(operation, "count") and hasattr(operation, "if_version"):
+            version = store.get_count(operation.count).version
+            operation = msgspec.structs.replace(operation, if_version=version)
+        about = msgspec.structs.replace(operation.about, occurred=1)
+        call = calls.together([msgspec.structs.replace(operation, about=about)], None)
+        try:
+            return bool(store.execute([call]).already_counted), stock() != before
+        except Refused:  # For example, the counts have changed a version.
+            return None
+
+
+@pytest.mark.parametrize("declared", d.OPERATION_SINCE, ids=lambda each: each.__name__)
+def test_operation_may_be_late_exactly_if_it_declares_so(declared):
+    assert declared.may_be_late == (declared.kind in LATE_KINDS), "one kind needs one answer"
+    if declared.reason is None:  # The test above shows that it changes no stock.
+        assert not declared.may_be_late
+        return
+    own = [at for name in COMMANDS for at in examples(name) if type(operation_of(at)) is declared]
+    results = list(filter(None, map(late_changes, own)))
+    assert results
+    assert any(is_absorbed for is_absorbed, _ in results) == declared.may_be_late
+    if declared.kind != Kind.SET_ON_HAND:
+        assert not any(has_moved for _, has_moved in results), "book the movement through Timing"
+
+
+def test_guide_passes_every_required_argument_of_a_declaration():
+    guide = MANUAL.with_name("contributing.md").read_text("utf-8")
+    example = guide.partition("@operation(")[2].partition(")")[0]
+    signature(d.operation).bind(**dict.fromkeys(re.findall(r"(\w+)=", example)))
+
+
 def spoiled(value):
     """Yield copies of a struct or tuple, each with one string or number far out of range."""
     if isinstance(value, msgspec.Struct):
@@ -209,7 +258,9 @@ def test_incomplete_declaration_is_rejected():
         ("sell", Shadowing, "cannot have a field named `kind`"),
     ):
         with pytest.raises(TypeError, match=message):
-            d.operation(right=right, **declared)(cls)
+            d.operation(right=right, may_be_late=False, **declared)(cls)
+    with pytest.raises(TypeError, match="may_be_late"):
+        d.operation(right="sell", **declared)
     with pytest.raises(TypeError, match="Untouching, Shadowing: declare it"):
         d.require_all([Untouching, Shadowing], d.OPERATION_SINCE, "declare it")
 

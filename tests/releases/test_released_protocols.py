@@ -147,7 +147,7 @@ def test_nothing_is_declared_under_a_released_protocol_that_lacks_it(protocol: i
 
 def test_contributor_guide_declares_an_unreleased_protocol() -> None:
     guide = (HERE.parents[1] / "docs/contributing.md").read_text("utf-8")
-    assert f"@operation(since={LAST + 1}," in guide
+    assert f"@operation(since={LAST + 1}," in "".join(guide.split())
 
 
 @pytest.mark.parametrize(
