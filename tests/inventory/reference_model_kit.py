@@ -8,12 +8,14 @@ from random import Random
 from distinv.config import Limits
 from distinv.testing.reference.model import OPENING, Operation, ReferenceModel
 from distinv.testing.reference.operations import COMMANDS, Draw
+from distinv.testing.reference.reversals import draw_exchange
 
 LIMITS = Limits(keys_max=3, reservations_max=5, counts_max=2, levels_cached=4, page_scan_rows=5)
 """Limits small enough for random commands to reach."""
 TOPICS = [
     ["apply_count", "record_count", "set_on_hand", "reverse", "transfer"],
     ["amend", "fulfill", "release", "backorder", "commit", "reverse"],
+    ["set_on_hand", "purchase", "reverse", "reverse"],
 ]
 """Groups of commands whose rules interact."""
 
@@ -39,6 +41,8 @@ class Workload:
     def operations(self, *counts: int) -> list[Operation]:
         """Draw a list of operations whose length is chosen at random from `counts`."""
         names = [self.draw.one(*self._names) for _ in range(self.draw.one(*counts))]
+        if names[1:] == ["reverse"] and self.draw.one(True, False):
+            return draw_exchange(self.draw, self.model.state)
         return [(name, self.draw.arguments(name, self.model.state)) for name in names]
 
     def key(self) -> str | None:

@@ -1,4 +1,4 @@
-"""Differential test of protocols 1 and 2, and of the data that they leave for protocol 3."""
+"""Differential test of each protocol, and of the data that it leaves for the later ones."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
 
 
+@pytest.mark.parametrize("protocols", [(1, 2, 3, 4), (4, 4, 4)], ids=["upgraded", "new"])
 @pytest.mark.parametrize("first", sweep(range(0, 400, 20), default=2))
-def test_store_matches_reference_model_across_protocol_switches(first: int) -> None:
+def test_store_matches_reference_model_across_protocol_switches(
+    first: int, protocols: tuple[int, ...]
+) -> None:
     for seed in range(first, first + 20):
         work, log = Workload(Random(seed)), Log(limits=LIMITS)
         model, number = work.model, 0
         log.set_voters()
         session = log.open()
-        for protocol in (1, 2, 3):
+        for protocol in protocols:
             model.state.protocol = protocol
             if protocol > 1:
                 log.append(ClusterSettings(protocol, encode_limits(LIMITS)))

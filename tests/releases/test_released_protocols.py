@@ -23,6 +23,8 @@ HERE = Path(__file__).parent
 LAST = max(RELEASES)
 
 UNRELEASED = {
+    "history.Effect.recounts",
+    "history.Effect.is_return",
     "queries.Failure.reason",
     "queries.Failure.values",
     "messages.StoreReport",

@@ -110,7 +110,7 @@ def _retire_unit(state: State, sku: str) -> None:
     if _has_stock(state, sku=sku):
         raise Rejection("item_not_empty")
     if state.protocol >= Since.UNITS:
-        state.former_units[sku] = (*state.former_units.get(sku, ()), state.unit(sku))
+        state.former_units[sku] = (*state.former_units.get(sku, ()), (state.seq, state.unit(sku)))
 
 
 # --- queries ----------------------------------------------------------------------------------

@@ -1,6 +1,7 @@
 """The rules that relate movements to physical counts, and counts to each other.
 
-A count sees every movement that happened before it, whenever that movement is booked.
+A count sees every movement that happened before it, whenever that movement is booked. `shelf` has
+the rule that protocol 4 applies to counts and corrections.
 """
 
 from __future__ import annotations
@@ -8,13 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from distinv.testing.reference.state import (
+    AppliedCounts,
+    Event,
+    Instant,
     LevelKey,
     Moment,
     Quantities,
     Row,
     State,
     matching,
-    negated,
 )
 from distinv.wire.versions import Since
 
@@ -32,12 +35,27 @@ def movement_moment(state: State) -> Moment:
     return Moment(time_us=at)
 
 
+def movement_instant(state: State) -> Instant:
+    at = state.about["occurred_at"]
+    if at is None or at >= state.time_us or state.about["late"] == "apply":
+        return state.instant()
+    return state.instant()._replace(time_us=at, is_late=movement_moment(state) != NOW)
+
+
 def count_moment(state: State) -> Moment:
     """Return when the current operation's count happened. Older protocols do not record this."""
     if state.protocol < Since.ORDERS:
         return Moment(0, float("-inf"))
     at = state.about["occurred_at"]
+    if state.protocol >= Since.ONE_COUNT_RULE and state.about["late"] == "apply":
+        at = None
     return Moment(state.seq, state.time_us if at is None else min(at, state.time_us))
+
+
+def note_count(state: State, key: LevelKey) -> None:
+    """Record that the current operation counts a level."""
+    steps = state.count_steps.get((key, state.seq), [])
+    state.count_steps[key, state.seq] = [*steps, len(state.effects.operations)]
 
 
 def is_counted(state: State, key: LevelKey, moment: Moment) -> bool:
@@ -63,12 +81,9 @@ def book(
     stated = movement_moment(state)
     when = moments or dict.fromkeys(deltas, stated)
     moving = uncounted(state, deltas, when)
-    corrections = negated({key: each for key, each in deltas.items() if key not in moving})
-    about = {"kind": "already_counted", "reason": "count", "note": None}
-    # Units are added first, so that no ledger entry shows a negative stock.
-    state.move({key: each for key, each in corrections.items() if each > 0}, **about)
-    state.move(deltas)
-    state.move({key: each for key, each in corrections.items() if each < 0}, **about)
+    for key in () if moments else deltas:
+        state.remember(key, Event(deltas[key], (movement_instant(state),)))
+    move(state, deltas, moving)
     state.effects.moments |= dict.fromkeys(deltas, Moment(state.seq, stated.time_us))
 
     def revise(key: LevelKey, line: Row, counted: Moment) -> Row:
@@ -76,6 +91,16 @@ def book(
         return expecting(line, moving[key]) if is_seen else line
 
     revise_open_lines(state, revise)
+
+
+def move(state: State, deltas: Quantities, actual: Quantities) -> None:
+    """Enter `deltas` in the ledger, with corrections so that the stock changes by `actual`."""
+    corrections = {key: actual.get(key, 0) - each for key, each in deltas.items()}
+    about = {"kind": "already_counted", "reason": "count", "note": None}
+    # Units are added first, so that no ledger entry shows a negative stock.
+    state.move({key: each for key, each in corrections.items() if each > 0}, **about)
+    state.move(deltas)
+    state.move({key: each for key, each in corrections.items() if each < 0}, **about)
 
 
 def add_count(state: State, key: LevelKey, moment: Moment) -> None:
@@ -91,8 +116,12 @@ def withdraw_count(state: State, key: LevelKey, seq: int) -> None:
     """
     counts = state.applied_counts.get(key, ())
     if counts and counts[-1][0] == seq:
-        earlier = [each for each in counts if each[0] != seq]
-        state.applied_counts[key] = tuple((earlier[-1][0], moment) for _, moment in earlier)
+        state.applied_counts[key] = without_last(counts)
+
+
+def without_last(counts: AppliedCounts) -> AppliedCounts:
+    earlier = [each for each in counts if each[0] != counts[-1][0]]
+    return tuple((earlier[-1][0], moment) for _, moment in earlier)
 
 
 # --- lines of open stocktakes -----------------------------------------------------------------
@@ -111,14 +140,16 @@ def superseded(line: Row) -> Row:
     return line | {"superseded": True}
 
 
-def revise_open_lines(state: State, revise: Callable[[LevelKey, Row, Moment], Row]) -> None:
-    """Pass each line that can still be applied through `revise`, with its level and moment."""
+def revise_open_lines(
+    state: State, revise: Callable[[LevelKey, Row, Moment], Row], superseded: bool | None = False
+) -> None:
+    """Pass each matching open line through `revise`, with its level and moment."""
     if state.protocol < Since.ORDERS:
         return
     for row in state.open_rows("counts"):
         revised = [
             revise((line["sku"], row["location"]), line, state.counted_at[row["id"], line["sku"]])
-            for line in matching(row["lines"], superseded=False)
+            for line in matching(row["lines"], superseded=superseded)
         ]
         if changed := [line for line in revised if line not in row["lines"]]:
             put_lines(state, row, changed)

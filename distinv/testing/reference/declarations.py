@@ -125,11 +125,12 @@ class Definition:
     run: Callable[..., Any]
     draw: Drawer
     reason: str = ""
-    """The reason to record in the ledger if the caller gives none."""
+    """The reason to record in the ledger if the caller gives none. Only movements have one."""
     after: str = "receive"
     """The prerequisite command, which creates the object that this command acts on."""
     implied: Row = Factory(dict)
     """Default options, if this command is a shorthand for another command."""
+    is_sale: bool = False
 
 
 COMMANDS: dict[str, Definition] = {}
@@ -137,7 +138,7 @@ QUERIES: dict[str, Definition] = {}
 
 
 def command(
-    draw: Drawer, *, reason: str = "", after: str = "receive"
+    draw: Drawer, *, reason: str = "", after: str = "receive", is_sale: bool = False
 ) -> Callable[[Function], Function]:
     """Return a decorator that registers a function as the model of a command.
 
@@ -145,7 +146,7 @@ def command(
     """
 
     def declare(run: Function) -> Function:
-        COMMANDS[run.__name__] = Definition(run, draw, reason, after)
+        COMMANDS[run.__name__] = Definition(run, draw, reason, after, is_sale=is_sale)
         return run
 
     return declare

@@ -225,6 +225,7 @@ class ReferenceModel:
         if any(each["kind"] == "apply_count" for each in effects.operations):
             operations = {at: each for at, each in operations.items() if each["kind"] != "release"}
         moving = [each for at, each in operations.items() if at in effects.touched_by]
+        moving += effects.implied
         rows = {key: self.state.levels[key] for key in effects.moved}
         is_expiry = effects.operations[0]["kind"] == "expire"
         when = self.state.seq, is_expiry, self.state.time_us, self.state.protocol
@@ -292,6 +293,7 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
     value = None
     for name, arguments in operations:
         about, own = _split(name, arguments)
+        state.effects.given_reasons.append(about["reason"])
         about["reason"] = about["reason"] or _definition(name).reason
         about["occurred_at"] = plain(about["occurred_at"])
         state.effects.operations.append(about)

@@ -162,7 +162,7 @@ def release(
     return end(state, row, "released")
 
 
-@command(_draw_part, reason="sold", after="reserve")
+@command(_draw_part, reason="sold", after="reserve", is_sale=True)
 def fulfill(state: State, reservation: int, lines: Lines | None = None) -> Row:
     row = _open_reservation(state, reservation)
     part = quantities_of(row["lines"]) if lines is None else _part(row, lines, row["lines"])

@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
-from itertools import takewhile
-
-from distinv.testing.reference.counting import BEFORE_ALL, NOW, book, uncounted, withdraw_count
-from distinv.testing.reference.declarations import Draw, command
+from distinv.testing.reference import allowances
+from distinv.testing.reference.allowances import is_sale, sale_kinds, shipped
+from distinv.testing.reference.counting import (
+    BEFORE_ALL,
+    book,
+    move,
+    movement_instant,
+    uncounted,
+    withdraw_count,
+)
+from distinv.testing.reference.declarations import COMMANDS, Draw, command
+from distinv.testing.reference.shelf import outcome, readable, settle
 from distinv.testing.reference.state import (
     Effects,
+    Event,
     LevelKey,
     Lines,
     Moment,
+    Parts,
     Quantities,
     Rejection,
     Row,
@@ -25,15 +35,16 @@ from distinv.testing.reference.state import (
 )
 from distinv.wire.versions import Since
 
-_SALES = ("ship", "fulfill")
-_OTHER_MOVEMENTS = ("receive", "adjust", "set_on_hand", "transfer", "apply_count", "reverse")
-
 
 def _draw_reversal(draw: Draw, state: State) -> Row:
-    moving = [seq for seq, effects in state.history.items() if any(effects.booked.values())]
-    sales = [seq for seq in moving if _is_sale(state.history[seq])]
+    moving = [seq for seq, effects in state.history.items() if effects.entries]
+    recent = {seq: state.history[seq] for seq in moving[-30:]}
+    sales = [seq for seq, effects in recent.items() if shipped(effects)]
+    counts = [seq for seq, effects in recent.items() if effects.counted]
+    reversals = [seq for seq, effects in recent.items() if effects.undone]
     others = [*moving, max(1, state.seq), state.seq + 1]
-    seq = draw.one(*draw.one(sales[-3:], moving[-5:], others) or others)
+    groups = sales[-3:], sales[-3:], counts[-3:], reversals[-2:], moving[-5:], others
+    seq = draw.one(*draw.one(*groups) or others)
     moved = added({}, state.history[seq].booked) if seq in state.history else {}
     arguments: Row = {"seq": seq} | draw.one({}, {"lines": draw.part(moved)})
     if seq in sales or draw.random.random() < 0.1:
@@ -41,7 +52,13 @@ def _draw_reversal(draw: Draw, state: State) -> Row:
     return arguments | draw.one({}, {}, {"reason": "returned"}, {"reason": "correction"})
 
 
-@command(_draw_reversal)
+def draw_exchange(draw: Draw, state: State) -> list[tuple[str, Row]]:
+    """Draw a return together with the sale of a replacement."""
+    returned = _draw_reversal(draw, state) | {"reason": "returned"}
+    return [("reverse", returned), ("purchase", {"lines": draw.lines((1, 1, 2))})]
+
+
+@command(_draw_reversal, reason="correction")
 def reverse(
     state: State,
     seq: int,
@@ -50,28 +67,134 @@ def reverse(
     restock: bool = True,
 ) -> None:
     original = find(state.history, seq, "not_found")
-    moved, is_elsewhere = added({}, original.booked), location is not None or not restock
-    left = _left(state, seq, moved)
+    is_new, is_elsewhere = (
+        state.protocol >= Since.ONE_COUNT_RULE,
+        location is not None or not restock,
+    )
+    asked, moved = sums(lines or (), ""), allowances.parts(state, seq)
+    of_sale = is_sale(original) or (is_new and _takes_back(state, original, asked, is_elsewhere))
+    if is_new and is_sale(original) and state.about["reason"] == "returned":
+        _replace_correction(state, seq, lines)
+    left = allowances.left(state, seq)
     if moved and not any(left.values()):
         raise Rejection("already_exists")
-    if not moved or (is_elsewhere and not _is_sale(original)):
+    if not moved or (is_elsewhere and not of_sale):
         raise Rejection("invalid_request")
-    wanted = added({}, left) if lines is None else _wanted(original, sums(lines, ""), moved, left)
+    wanted = _wanted(original, asked, moved, left, of_sale)
+    deltas = _deltas(state, seq, wanted, location, restock)
+    is_in_parts = bool(asked) or left != allowances.sizes(state, seq)
+    is_return = _describe(state, original, of_sale, is_elsewhere, is_in_parts)
+    is_movement = is_return or state.about["late"] == "apply"
+    rest = {part: units - wanted.get(part, 0) for part, units in left.items()}
+    has_counts = is_new and not of_sale and _has_counts(original)
+    is_last = not any(rest.values()) and not allowances.completed_by(state, seq)
+    events = {
+        key: _undoing(state, seq, key, deltas[key], is_last, has_counts)
+        for key in (deltas if has_counts or not is_movement else ())
+    }
+    if is_new and events:
+        _correct(state, deltas, events, has_counts)
+    else:
+        for key, each in events.items():
+            state.remember(key, *each)
+        for key in () if is_new else deltas:
+            withdraw_count(state, key, seq)
+        moments = _when(original) if events else None
+        state.check_free(uncounted(state, negated(deltas), moments))
+        book(state, deltas, moments)
+    unmoved = {key: 1 if any(deltas.values()) else wanted.get((key, True), 1) for key in deltas}
+    state.effects.unmoved.append((seq, unmoved))
+    allowances.leave(state, seq, rest)
+    if is_new:
+        allowances.give_back(state, seq, left, rest)
+
+
+def _has_counts(effects: Effects) -> bool:
+    return bool(effects.counted or matching(effects.operations, kind="apply_count"))
+
+
+def _deltas(
+    state: State, seq: int, wanted: Parts, location: str | None, restock: bool
+) -> Quantities:
+    moved = allowances.parts(state, seq)
     deltas: Quantities = {}
-    for key, quantity in wanted.items():
-        target = key[0], location or key[1]
-        deltas[target] = deltas.get(target, 0) + restock * quantity * (1 if moved[key] < 0 else -1)
+    for part, units in wanted.items():
+        (sku, source), sign = part[0], (moved[part] < 0) - (moved[part] > 0)
+        if sign or (source in state.locations and state.has_kept_unit(sku, seq)):
+            key = sku, location or source
+            deltas[key] = deltas.get(key, 0) + restock * units * sign
     state.check_known(deltas)
-    for key in deltas:
-        _check_unit(state, original, key[0])
-        withdraw_count(state, key, seq)
-    moments = None
-    is_in_parts = lines is not None or any(left[key] < abs(moved[key]) for key in moved)
-    if not _describe(state, original, is_elsewhere=is_elsewhere, is_in_parts=is_in_parts):
-        moments = dict.fromkeys(deltas, NOW) if state.about["late"] == "apply" else _when(original)
-    state.check_free(uncounted(state, negated(deltas), moments))
-    state.effects.undone.append((seq, wanted))
-    book(state, deltas, moments)
+    for sku, _ in deltas:
+        since = state.former_units.get(sku, ())[state.history[seq].former_units[sku] :]
+        if any(unit != state.unit(sku) for _, unit in since):
+            raise Rejection("stale_version", current=state.items[sku]["version"])
+    return deltas
+
+
+def _undoing(
+    state: State, seq: int, key: LevelKey, delta: int, is_last: bool, has_counts: bool
+) -> list[Event]:
+    """Return the events that correct a command by `delta` at one level."""
+    events = next(each.events for each in state.bookings[key] if each.seq == seq)
+    events = tuple(readable(state, each) for each in reversed(events))
+    link = seq, movement_instant(state), has_counts
+    whole = [
+        Event(-each.delta, each.instants, -each.overwrites, each.count, (link, *each.corrects))
+        for each in events
+    ]
+    instants = tuple({at for each in events for at in each.instants})
+    part = Event(delta, instants, corrects=(link, *[at for each in events for at in each.corrects]))
+    if not (rest := delta + sum(each.delta for each in events)):
+        return whole
+    is_withdrawn = is_last and any(each.count for each in events)
+    return [*whole, part._replace(delta=rest)] if is_withdrawn else [part]
+
+
+def _correct(
+    state: State, deltas: Quantities, events: dict[LevelKey, list[Event]], has_counts: bool
+) -> None:
+    outcomes = {key: outcome(state, key, each) for key, each in events.items()}
+    if any(each.is_overwritten and each.delta for each in outcomes.values()):
+        raise Rejection("rejected")
+    actual = {key: each.delta for key, each in outcomes.items()}
+    state.check_free(negated(actual))
+    for key, each in events.items():
+        state.remember(key, *each)
+        if has_counts or any(event.count for event in each):
+            state.effects.counted |= deltas.keys()
+    move(state, deltas, actual)
+    settle(state, outcomes)
+
+
+def _replace_correction(state: State, seq: int, lines: Lines | None) -> None:
+    """Before a return, undo a plain reversal of the sale that a count has absorbed."""
+    by_seq = allowances.completed_by(state, seq)
+    if not by_seq or by_seq == state.seq or any(allowances.left(state, seq).values()):
+        return
+    plain = state.history[by_seq]
+    steps = zip(plain.operations, plain.given_reasons, strict=True)
+    (about, reason), *others = [each for each in steps if COMMANDS[each[0]["kind"]].reason]
+    if others or reason or about["reason"] != "correction" or plain.undone != [seq]:
+        return
+    if plain.entries[-1]["kind"] == "already_counted" and not allowances.completed_by(
+        state, by_seq
+    ):
+        own = state.about
+        state.effects.operations[-1] = about | dict.fromkeys(("note", "occurred_at", "late"))
+        reverse(state, by_seq, lines)
+        state.effects.implied.append(state.about)
+        state.effects.operations[-1] = own
+
+
+def _takes_back(state: State, original: Effects, asked: Quantities, is_elsewhere: bool) -> bool:
+    """Return whether a reversal concerns only the shipped goods of a mixed command."""
+    sold, is_returned = shipped(original), state.about["reason"] == "returned"
+    is_exchange = bool(original.undone) or "returned" in original.given_reasons
+    if is_elsewhere or not asked:
+        return bool(sold) and (is_elsewhere or (is_exchange and is_returned))
+    gains = [sum(each for at, each in original.booked.items() if at[0] == sku) for sku, _ in asked]
+    were_sold = all(key in sold or _is_loose(key, sold) for key in asked)
+    return were_sold and (is_exchange or is_returned or max(gains) <= 0)
 
 
 def _when(mistake: Effects) -> dict[LevelKey, Moment]:
@@ -83,33 +206,28 @@ def _when(mistake: Effects) -> dict[LevelKey, Moment]:
     return mistake.moments | {(each["sku"], each["location"]): BEFORE_ALL for each in unmoved}
 
 
-def _is_sale(effects: Effects) -> bool:
-    kinds = {each["kind"] for each in effects.operations}
-    return not kinds.isdisjoint(_SALES) and kinds.isdisjoint(_OTHER_MOVEMENTS)
-
-
-def _left(state: State, seq: int, moved: Quantities) -> Quantities:
-    """Return the units of the command at `seq` that no later command has reversed."""
-    left = {key: abs(delta) for key, delta in moved.items()}
-    later = [state.history[each] for each in takewhile(seq.__lt__, reversed(state.history))]
-    for effects in [*later, state.effects]:
-        for undone_seq, undone in effects.undone:
-            if undone_seq == seq:
-                left = {key: quantity - undone.get(key, 0) for key, quantity in left.items()}
-    return left
-
-
 def _wanted(
-    original: Effects, lines: Quantities, moved: Quantities, left: Quantities
-) -> Quantities:
-    """Match lines with the units that left, and also with those that arrived, as in a transfer."""
-    is_transfer = any(each["kind"] == "transfer" for each in original.operations)
+    original: Effects, lines: Quantities, moved: Parts, left: Parts, of_sale: bool
+) -> Parts:
+    parts = [part for part in left if part[1] or not of_sale]
+    if not lines:
+        if not any(left[part] for part in parts):
+            raise Rejection("quantity_exceeded", shortages=[])
+        return {part: left[part] for part in parts if left[part]}
+    is_transfer = not of_sale and matching(original.operations, kind="transfer")
     if is_transfer and any(location for _, location in lines):
         raise Rejection("invalid_location")
+    meant = dict(parts)  # Of a level's two parts, a line means the one that was not shipped.
+    by_level = [{part[0]: each[part] for part in meant.items()} for each in (moved, left)]
+    return {(key, meant[key]): units for key, units in _matched(lines, *by_level).items()}
+
+
+def _matched(lines: Quantities, moved: Quantities, left: Quantities) -> Quantities:
+    """Match lines with the units that left, and also with those that arrived, as in a transfer."""
     wanted: Quantities = {}
     unmatched, default = lines, next(iter(moved))[1]
-    for sign in (-1, 1):
-        side = {key: quantity for key, quantity in left.items() if sign * moved[key] > 0}
+    for has_arrived in (False, True):
+        side = {key: quantity for key, quantity in left.items() if (moved[key] >= 0) == has_arrived}
         own = {key: each for key, each in lines.items() if key in side or _is_loose(key, side)}
         unmatched = {key: each for key, each in unmatched.items() if key not in own}
         wanted |= placed(own, side, default)
@@ -123,20 +241,16 @@ def _is_loose(key: LevelKey, among: Quantities) -> bool:
     return not key[1] and any(sku == key[0] for sku, _ in among)
 
 
-def _check_unit(state: State, original: Effects, sku: str) -> None:
-    since = state.former_units.get(sku, ())[original.former_units[sku] :]
-    if any(unit != state.unit(sku) for unit in since):
-        raise Rejection("stale_version", current=state.items[sku]["version"])
-
-
-def _describe(state: State, original: Effects, *, is_elsewhere: bool, is_in_parts: bool) -> bool:
+def _describe(
+    state: State, original: Effects, of_sale: bool, is_elsewhere: bool, is_in_parts: bool
+) -> bool:
     """Fill in the default reason and reference, and return whether goods really come back."""
-    about, is_sale = state.about, _is_sale(original)
-    default = "returned" if is_sale and (is_in_parts or is_elsewhere) else "correction"
-    about["reason"] = about["reason"] or default
-    references = {each["reference"] for each in original.operations if each["kind"] in _SALES}
-    if is_sale and len(references) == 1 and state.protocol >= Since.ORDERS:
+    about = state.about
+    if of_sale and (is_in_parts or is_elsewhere):
+        about["reason"] = state.effects.given_reasons[-1] or "returned"
+    references = {each["reference"] for each in original.operations if each["kind"] in sale_kinds()}
+    if of_sale and len(references) == 1 and state.protocol >= Since.ORDERS:
         about["reference"] = about["reference"] or references.pop()
-    if is_sale:
+    if of_sale:
         return is_elsewhere or bool(about["reason"] != "correction")
     return bool(about["reason"] == "returned")

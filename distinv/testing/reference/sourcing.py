@@ -21,6 +21,7 @@ from distinv.testing.reference.state import (
     split_lines,
     sums,
 )
+from distinv.wire.versions import Since
 
 _PLENTY = 10**18
 """The supply for a late sale that a count has seen. Such a sale needs no stock."""
@@ -62,6 +63,12 @@ def allocate(
     listed = [*dict.fromkeys(locations or ())]
     names = [name for name in listed if find(state.locations, name, "unknown_location")["sellable"]]
 
+    candidates = {(sku, name) for sku in loose for name in names}
+    is_checked = state.protocol >= Since.ONE_COUNT_RULE
+    counted = {key for key in candidates if is_checked and is_counted(state, key, moment)}
+    stocked = {key for key in candidates if counted and _was_stocked(state, key)}
+    passed_over = {key for key in counted - stocked if key[0] in dict(counted & stocked)}
+
     def supply(key: LevelKey) -> int:
         return _PLENTY if is_counted(state, key, moment) else state.for_sale(key, keep)
 
@@ -70,7 +77,7 @@ def allocate(
         taken, short = fixed, []
         for sku, quantity in loose.items():
             found = 0
-            for key in [(sku, name) for name in names]:
+            for key in [(sku, name) for name in names if (sku, name) not in passed_over]:
                 share = max(0, min(quantity - found, supply(key) - fixed.get(key, 0)))
                 taken, found = added(taken, {key: share}), found + share
             if found < quantity:
@@ -83,9 +90,20 @@ def allocate(
     taken, short = min(plans, key=lambda each: sum(map(_lack, each[1])))
     if short and split:
         taken, short = plan(names)
+    for key in [each for each in counted if taken.get(each) != fixed.get(each)]:
+        rivals = [each for each in stocked - counted if each[0] == key[0]]
+        if any(key not in stocked or state.level(each)["on_hand"] for each in rivals):
+            raise Rejection("rejected")
     if short := shortages(fixed, supply) + short:
         raise Rejection("insufficient_stock", shortages=short)
     return taken
+
+
+def _was_stocked(state: State, key: LevelKey) -> bool:
+    return any(
+        each.seq <= state.archived_to or each.on_hand or any(event.delta for event in each.events)
+        for each in state.bookings.get(key, ())
+    ) or bool(state.level(key)["on_hand"])
 
 
 def _lack(shortage: Row) -> int:

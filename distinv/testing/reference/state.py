@@ -22,6 +22,8 @@ Row: TypeAlias = dict[str, Any]
 LevelKey: TypeAlias = tuple[str, str]
 """The key of a stock level: its SKU and its location."""
 Quantities: TypeAlias = dict[LevelKey, int]
+Parts: TypeAlias = dict[tuple[LevelKey, bool], int]
+"""Units of a command, by their level and by whether they were shipped."""
 Unit: TypeAlias = tuple[str, int]
 """A unit of measure, as its name and its scale."""
 Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
@@ -51,6 +53,48 @@ class Moment(NamedTuple):
         return self.is_variance or self.seq < other.seq or self.time_us < other.time_us
 
 
+AppliedCounts: TypeAlias = tuple[tuple[int, Moment], ...]
+
+
+class Instant(NamedTuple):
+    """When something happened, followed by the command and operation that entered it."""
+
+    time_us: float
+    seq: float
+    step: float
+    is_late: bool = False
+
+
+class Count(NamedTuple):
+    time_us: float
+    seq: float
+    applied_seq: int
+    quantity: int = 0
+
+
+class Event(NamedTuple):
+    """A movement or a count of one level, which happened at one of its `instants`."""
+
+    delta: int
+    instants: tuple[Instant, ...]
+    overwrites: int = 0
+    """1 for a count or another `set_on_hand`, and -1 for its reversal."""
+    count: Count | None = None
+    corrects: tuple[tuple[int, Instant, bool], ...] = ()
+    """Each corrected seq, when it was corrected, and whether it had counts."""
+
+
+class Booking(NamedTuple):
+    """The events of one command at a level, with the stock and counts from before."""
+
+    time_us: int
+    seq: int
+    protocol: int
+    on_hand: int
+    counts: AppliedCounts
+    events: tuple[Event, ...] = ()
+
+
 class PastLevels(NamedTuple):
     seq: int
     is_expiry: bool
@@ -71,8 +115,16 @@ class Effects:
     """Like `moved`, but without the corrections of late movements."""
     moments: dict[LevelKey, Moment] = Factory(dict)
     """When the last movement of each level happened."""
-    undone: list[tuple[int, Quantities]] = Factory(list)
-    """The seq of each reversed command, with the units that were reversed."""
+    implied: list[Row] = Factory(list)
+    """Like `operations`, for the movements that the store adds to a command."""
+    given_reasons: list[str | None] = Factory(list)
+    """The reason that the caller gave for each operation."""
+    undone: list[int] = Factory(list)
+    """The seqs of the commands whose allowance was changed."""
+    unmoved: list[tuple[int, Quantities]] = Factory(list)
+    """The units of each count or reversal where it moved nothing, with any reversed seq."""
+    counted: set[LevelKey] = Factory(set)
+    """The levels of the operations that applied or withdrew counts."""
     requeued: set[int] = Factory(set)
     """The ids of the reservations whose quantities were set or changed."""
     touched_by: set[int] = Factory(set)
@@ -117,11 +169,17 @@ class State:
     """
     counted_at: dict[tuple[int, str], Moment] = Factory(dict)
     """When each stocktake line was counted."""
-    applied_counts: dict[LevelKey, tuple[tuple[int, Moment], ...]] = Factory(dict)
+    applied_counts: dict[LevelKey, AppliedCounts] = Factory(dict)
     """The physical counts of each level, each with the seq of the command that applied it."""
+    count_steps: dict[tuple[LevelKey, float], list[int]] = Factory(dict)
+    """The operations that counted a level, by the seq of their command."""
+    bookings: dict[LevelKey, tuple[Booking, ...]] = Factory(dict)
+    """The whole history of each level, including the archived part."""
+    undone: dict[int, tuple[tuple[int, Parts | None], ...]] = Factory(dict)
+    """The seq of each reversal of a command, and the total reversed by then. None means all."""
     caps: dict[int, int] = Factory(dict)
     """The `at_most` of each backorder that has one."""
-    former_units: dict[str, tuple[Unit, ...]] = Factory(dict)
+    former_units: dict[str, tuple[tuple[int, Unit], ...]] = Factory(dict)
     reorder_points: dict[str, int] = Factory(dict)
     signals: dict[str, tuple[bool, bool]] = Factory(dict)
     """For each item, two flags from the last report: whether stock was low, and whether it had run
@@ -181,6 +239,21 @@ class State:
 
     def unit(self, sku: str) -> Unit:
         return self.items[sku]["unit"], self.items[sku]["scale"]
+
+    def has_kept_unit(self, sku: str, seq: int) -> bool:
+        former = [unit for until, unit in self.former_units.get(sku, ()) if until >= seq]
+        return sku in self.items and all(unit == self.unit(sku) for unit in former)
+
+    def instant(self) -> Instant:
+        return Instant(self.time_us, self.seq, len(self.effects.operations))
+
+    def remember(self, key: LevelKey, *events: Event) -> None:
+        """Add events to a level's history. Call this before changing the level."""
+        past = self.bookings.get(key, ())
+        if not past or past[-1].seq != self.seq:
+            before = self.level(key)["on_hand"], self.applied_counts.get(key, ())
+            past += (Booking(self.time_us, self.seq, self.protocol, *before),)
+        self.bookings[key] = (*past[:-1], past[-1]._replace(events=past[-1].events + events))
 
     def level(self, key: LevelKey) -> Row:
         return self.levels.get(key) or level_row(key)

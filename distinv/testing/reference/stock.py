@@ -13,13 +13,16 @@ from distinv.model import EPOCH, MAIN, Line
 from distinv.testing.reference.counting import (
     add_count,
     book,
+    count_line,
     count_moment,
     movement_moment,
+    note_count,
     revise_open_lines,
     superseded,
     uncounted,
 )
 from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
+from distinv.testing.reference.shelf import applied, compared, settle
 from distinv.testing.reference.sourcing import allocate, draw_sourced_order
 from distinv.testing.reference.state import (
     LevelKey,
@@ -61,7 +64,7 @@ def _draw_shipment(draw: Draw, state: State) -> Row:
     return draw_sourced_order(draw, state)
 
 
-@command(_draw_shipment, reason="other")
+@command(_draw_shipment, reason="other", is_sale=True)
 def ship(
     state: State,
     lines: Lines,
@@ -100,7 +103,9 @@ def _draw_new_level(draw: Draw, state: State) -> Row:
         {"if_on_hand": 3},
     ]
     arguments = {"sku": row["sku"], "location": row["location"], "quantity": draw.one(*range(10))}
-    return arguments | draw.one(*conditions) | draw.one({}, {"reason": "count"})
+    count: Row = {"reason": "count"}
+    dated = count | {"occurred_at": draw.time(state)}
+    return arguments | draw.one(*conditions) | draw.one({}, count, dated)
 
 
 @command(_draw_new_level, reason="correction")
@@ -117,11 +122,23 @@ def set_on_hand(
     if if_version not in (None, row["version"]) or if_on_hand not in (None, row["on_hand"]):
         raise Rejection("stale_version", current=row)
     key = sku, location
-    state.check_free({key: row["on_hand"] - quantity})
-    state.move({key: quantity - row["on_hand"]})
+    at = count_moment(state) if state.about["reason"] == "count" else Moment(0)
+    is_by_rule = at.seq and state.protocol >= Since.ONE_COUNT_RULE
+    line = count_line(sku, quantity, row["on_hand"])
+    line = compared(state, key, line, at) if is_by_rule else line
+    if at.seq:
+        note_count(state, key)
+        state.effects.counted.add(key)
+        state.effects.unmoved.append((0, {key: 1}))
+    result = applied(state, key, line, at)
+    state.check_free({key: -result.delta})
+    state.remember(key, *result.events)
+    state.move({key: result.delta})
+    if is_by_rule:
+        settle(state, {key: result})
+        return
     state.effects.moments[key] = Moment(state.seq)
-    if state.about["reason"] == "count":
-        add_count(state, key, count_moment(state))
+    add_count(state, key, at)
     revise_open_lines(state, lambda each, line, _: superseded(line) if each == key else line)
 
 

@@ -12,6 +12,7 @@ from distinv.testing.reference.counting import (
     expecting,
     is_counted,
     movement_moment,
+    note_count,
     put_count,
     put_lines,
     revise_open_lines,
@@ -19,6 +20,7 @@ from distinv.testing.reference.counting import (
 )
 from distinv.testing.reference.declarations import Draw, command, query
 from distinv.testing.reference.reservations import end
+from distinv.testing.reference.shelf import applied, compared, last_of, settle
 from distinv.testing.reference.state import (
     LevelKey,
     Lines,
@@ -81,8 +83,13 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
         unit, scale = state.unit(sku)
         state.counted_in[count, sku] = unit if state.protocol >= Since.UNITS else None, scale
         state.counted_at[count, sku] = count_moment(state)
-        is_outdated = is_counted(state, (sku, location), movement_moment(state))
-        new.append(count_line(sku, counted, expected) | {"superseded": is_outdated})
+        key, line = (sku, location), count_line(sku, counted, expected)
+        if state.protocol >= Since.ONE_COUNT_RULE:
+            new.append(compared(state, key, line, count_moment(state)))
+        else:
+            new.append(line | {"superseded": is_counted(state, key, movement_moment(state))})
+    for line in new:
+        note_count(state, (line["sku"], row["location"]))
     put_lines(state, row, new)
     return new
 
@@ -133,8 +140,19 @@ def apply_count(
             if any(state.free(key) < missing.get(key, 0) for key in quantities_of(held["lines"])):
                 end(state, held, "released")
     state.check_free(missing)
-    state.move(variances)
-    put_count(state, row | {"state": "applied"}, matching(row["lines"], superseded=True))
+    is_by_rule, outcomes = state.protocol >= Since.ONE_COUNT_RULE, {}
+    outdated = matching(row["lines"], superseded=True)
+    for line in lines + [each for each in outdated if is_by_rule and _may_revive(state, row, each)]:
+        key = line["sku"], row["location"]
+        outcomes[key] = applied(state, key, line, state.counted_at[count, key[0]])
+        state.remember(key, *outcomes[key].events)
+        state.move({key: outcomes[key].delta})
+    state.effects.counted |= outcomes.keys()
+    state.effects.unmoved.append((0, dict.fromkeys(outcomes, 1)))
+    put_count(state, row | {"state": "applied"}, outdated)
+    if is_by_rule:
+        settle(state, outcomes)
+        return
     for key in variances:
         add_count(state, key, state.counted_at[count, key[0]])
         state.effects.moments[key] = Moment(state.seq, is_variance=True)
@@ -146,6 +164,19 @@ def apply_count(
         return superseded(line) if is_earlier else expecting(line, variances[key])
 
     revise_open_lines(state, revise)
+
+
+def _may_revive(state: State, count: Row, line: Row) -> bool:
+    """Return whether a superseded line would apply if its successor were reversed."""
+    sku, location = line["sku"], count["location"]
+    at, last = (
+        state.counted_at[count["id"], sku],
+        last_of(state.applied_counts.get((sku, location), ())),
+    )
+    if not at.seq or sku not in state.items or location not in state.locations:
+        return False
+    is_tied = last and last[:2] == (at.time_us, at.seq)
+    return not is_tied and state.counted_in[count["id"], sku] == state.unit(sku)
 
 
 @command(_draw_count, after="open_count")

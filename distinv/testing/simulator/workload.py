@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from distinv.testing.reference.archiving import ARCHIVE
 from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
+from distinv.testing.reference.reversals import draw_exchange
 from distinv.testing.reference.state import matching
 from distinv.testing.simulator.checkers import History
 
@@ -88,6 +89,8 @@ class Workload:
 
     def _order(self) -> list[Operation]:
         """Return a step in the life of an order, from the cart to the return."""
+        if self._random.random() < 0.1:
+            return draw_exchange(self._orders, self._history.model.state)
         names = ["reserve", "backorder", "purchase", "reverse", "receive"]
         if self._history.model.state.open_rows("reservations"):
             names += ["amend", "fulfill"] * 2 + ["commit", "release", "reverse"]
@@ -98,7 +101,7 @@ class Workload:
         draw, state = self._counts, self._history.model.state
         counts = matching(state.open_rows("counts"), location=LOCATIONS[0])
         if draw.one(True, False, False):
-            name = draw.one("receive", "adjust", "set_on_hand", "set_on_hand", "reverse")
+            name = draw.one("receive", "adjust", *["set_on_hand", "reverse"] * 2)
             return [(name, draw.arguments(name, state) | {"occurred_at": draw.time(state)})]
         if len(counts) < 2:
             return _one("open_count")
