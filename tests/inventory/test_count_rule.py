@@ -299,3 +299,21 @@ def test_item_that_left_in_an_exchange_can_be_returned_once(shop, count, sku):
     with pytest.raises(QuantityExceeded, match=r"left to reverse\."):
         shop.reverse(exchange, reason="returned")
     assert (shop.mugs, shop.available("CUP")) == (20, 20)
+
+
+def test_write_off_from_a_command_that_received_more_is_reversed_unit_by_unit(shop):
+    sale = shop.execute([calls.receive({"MUG": 6}), calls.purchase({"MUG": 3})])
+    mistake = shop.reverse(sale.seq, restock=False)
+    shop.reverse(mistake.seq, lines={"MUG": 1})
+    with pytest.raises(QuantityExceeded):
+        shop.reverse(sale.seq, lines={"MUG": 2}, reason="returned")
+    shop.reverse(mistake.seq, lines={"MUG": 2})
+    shop.reverse(sale.seq, lines={"MUG": 3}, reason="returned")
+    assert shop.mugs == 26
+
+
+def test_two_write_offs_in_one_command_are_counted_once_each(shop):
+    sale = shop.purchase({"MUG": 5})
+    mistake = shop.execute([calls.reverse(sale.seq, lines={"MUG": 2}, restock=False)] * 2)
+    with pytest.raises(QuantityExceeded, match="4 left"):
+        shop.reverse(mistake.seq, lines={"MUG": 5})

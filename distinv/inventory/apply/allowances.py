@@ -52,15 +52,15 @@ class Allowance:
         if is_new:
             _charge(self._transaction, self.record)
         shipped = shipped_by(self.record) if is_new or is_sale(self.record) else {}
-        moved: Counter[tuple[str, str]] = Counter()
         unmoved: Counter[tuple[str, str]] = Counter()
-        for effect in self.record.effects:
-            for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
-                moved[line.sku, line.location] += line.delta
-            if is_new and (effect.kind == Kind.REVERSE or is_count(effect)):
-                unmoved.update(self._unmoved(effect))
+        totals: dict[int, Quantities] = {}
+        for effect in self.record.effects if is_new else ():
+            if effect.kind == Kind.REVERSE or is_count(effect):
+                unmoved.update(self._unmoved(effect, totals))
+            if isinstance(effect.subject, PartlyReversed):
+                totals[effect.subject.seq] = effect.subject.lines
         lines: dict[LineId, Line] = {}
-        for key, delta in moved.items():
+        for key, delta in _moved(self.record).items():
             sold = shipped.get(key, 0)
             other, rank = delta + sold, 1 if delta > 0 or not sold else -1
             if sold:
@@ -69,8 +69,11 @@ class Allowance:
                 lines[*key, rank] = Line(units, (other > 0) - (other < 0), False)
         return lines
 
-    def _unmoved(self, effect: Effect) -> Counter[tuple[str, str]]:
-        """Return the units that an effect has where it did not change the stock. A count has 1."""
+    def _unmoved(self, effect: Effect, totals: dict[int, Quantities]) -> Counter[tuple[str, str]]:
+        """Return the units that an effect has where it did not change the stock. A count has 1.
+
+        `totals` has the totals that earlier effects of the command stored, by reversed seq.
+        """
         subject = effect.subject
         units = Counter([(each.sku, each.location) for each in effect.lines])
         if not isinstance(subject, Reversed | PartlyReversed):
@@ -79,11 +82,11 @@ class Allowance:
             _charge(self._transaction, sale)
             after = Counter(shipped_by(sale))
             if isinstance(subject, PartlyReversed):
-                after &= Counter({each[:2]: each[2] for each in subject.lines})
+                after &= _returned(sale, subject.lines)
             _, before = self._transaction.tables.partial_reversals.get(
                 sale.seq, self.record.seq - 1
             )
-            returned = after - Counter({each[:2]: each[2] for each in before})
+            returned = after - _returned(sale, totals.get(sale.seq, before))
             units |= Counter({key: returned[key] for key in units})
         return units
 
@@ -160,6 +163,21 @@ class Allowance:
         if all(units == self.lines[key].units for key, units in own.items()):
             return None
         return Counter({(*key[:2], gives): own[key] for key in own for gives in (True, False)})
+
+
+def _moved(record: Record) -> Counter[tuple[str, str]]:
+    moved: Counter[tuple[str, str]] = Counter()
+    for effect in record.effects:
+        for line in effect.lines if effect.kind != Kind.ALREADY_COUNTED else ():
+            moved[line.sku, line.location] += line.delta
+    return moved
+
+
+def _returned(sale: Record, totals: Quantities) -> Counter[tuple[str, str]]:
+    """Return the stored totals of the shipped lines, which are negated where more arrived."""
+    moved = _moved(sale)
+    own = [each for each in totals if (each[2] < 0) == (moved[each[:2]] > 0)]
+    return Counter({(sku, location): abs(units) for sku, location, units in own})
 
 
 def _charge(transaction: Transaction, record: Record) -> None:
