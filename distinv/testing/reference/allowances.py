@@ -33,7 +33,8 @@ def shipped(effects: Effects) -> Quantities:
 def parts(state: State, seq: int) -> Parts:
     """Return the change of stock of each part. Before protocol 4, a level had only one part."""
     effects = state.history[seq]
-    sold, found = shipped(effects), {}
+    sold = shipped(effects)
+    found: Parts = {}
     for key, delta in effects.booked.items():
         if state.protocol < Since.ONE_COUNT_RULE:
             found |= {(key, key in sold and delta < 0): delta} if delta else {}

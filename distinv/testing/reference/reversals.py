@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from distinv.testing.reference import allowances
 from distinv.testing.reference.allowances import is_sale, sale_kinds, shipped
 from distinv.testing.reference.counting import (
@@ -147,7 +149,7 @@ def _undoing(
     if not (rest := delta + sum(each.delta for each in events)):
         return whole
     is_withdrawn = is_last and any(each.count for each in events)
-    return [*whole, part._replace(delta=rest)] if is_withdrawn else [part]
+    return [*whole, evolve(part, delta=rest)] if is_withdrawn else [part]
 
 
 def _correct(

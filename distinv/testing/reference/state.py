@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import inf
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-from attrs import Factory, define
+from attrs import Factory, define, frozen
 
 from distinv.config import Limits
 from distinv.model import MAIN, Line
@@ -72,7 +72,8 @@ class Count(NamedTuple):
     quantity: int = 0
 
 
-class Event(NamedTuple):
+@frozen
+class Event:
     """A movement or a count of one level, which happened at one of its `instants`."""
 
     delta: int
