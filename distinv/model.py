@@ -243,7 +243,7 @@ def _variance(line: CountLine) -> int:
 
 @frozen
 class CountLine:
-    """The counted quantity of one SKU, and the quantity on hand when the count was recorded."""
+    """The counted quantity of one SKU, and the quantity on hand at the time of the count."""
 
     sku: str
     counted: int
@@ -330,6 +330,7 @@ class Receipt(_LazyLevels):
     """Movements that did not change `on_hand`, because a physical count already contained them.
 
     Each quantity is the change that the movement would have made, so it is negative for a sale.
+    For a reversed count, it is the negated variance minus the real change.
     """
     superseded: tuple[CountLine, ...] = field(default=(), kw_only=True)
     """Lines that `apply_count` skipped, because a later count or `set_on_hand` replaced them."""

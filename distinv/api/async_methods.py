@@ -958,8 +958,8 @@ class AsyncMethods:
         Pass exactly one of `if_version`, `if_on_hand` and `force=True`. The two preconditions prevent
         overwriting a sale that happened after you read the level.
 
-        This supersedes the level's lines in open stocktakes. With `reason="count"`, it is also the
-        level's last physical count, which contains all earlier movements.
+        This supersedes the level's earlier lines in open stocktakes. With `reason="count"`, it is a
+        physical count at `occurred_at`: later movements are kept, and a later count supersedes it.
 
         Args:
             sku: SKU of the item.
@@ -976,6 +976,7 @@ class AsyncMethods:
         Raises:
             StaleVersion: The precondition failed. The error holds the current level.
             InsufficientStock: `quantity` is less than the reserved and committed units.
+            Rejected: The stock at the time of a back-dated count is unknown. Count again.
             UnknownItem: The item does not exist.
             UnknownLocation: The location does not exist.
         """
@@ -1077,12 +1078,13 @@ class AsyncMethods:
         """Take back goods from a sale, or undo the stock movements of a mistaken command.
 
         The inventory remembers how much of each line has been reversed, and never reverses more than
-        the command moved. The reference defaults to that of a sale.
+        the command moved. The reference defaults to that of a sale. A reversed count never happened.
 
         With the reason "correction", the entry is taken to be a mistake. If its level has been counted
         since, `on_hand` is already right and stays unchanged. With the reason "returned", or with any
         other reason for a sale, the goods really move. The default is "returned" for a sale that is
-        reversed in parts or with `location` or `restock`, and "correction" otherwise.
+        reversed in parts or with `location` or `restock`, and "correction" otherwise. If that default
+        leaves a sale's goods out of the stock, a warning is logged; repeat the call with "returned".
 
         Args:
             seq: The receipt or the seq of the command to reverse.
@@ -1103,6 +1105,7 @@ class AsyncMethods:
             InvalidRequest: The command moved no stock, or `location` or `restock` is given for a
                 command that is not a sale.
             InsufficientStock: The units that the command added are no longer available.
+            Rejected: The history does not determine the resulting stock. Count again.
             StaleVersion: The unit or scale of one of its items has changed since.
         """
         given: Any = options
@@ -1186,11 +1189,9 @@ class AsyncMethods:
     ) -> tuple[CountLine, ...]:
         """Record counted quantities in an open stocktake.
 
-        Each quantity is compared with the stock on hand when this command is applied, so record it
-        right after counting. Unless `add` is set, recording a SKU again replaces its line.
-
-        `occurred_at` gives the time of the count for the rules on late movements, but does not change
-        the expected quantities. A line that is older than its level's last count is superseded at once.
+        Each quantity is compared with the stock at the time of the count, which is `occurred_at` or
+        now. A line that is older than its level's last count or `set_on_hand` is superseded at once.
+        Unless `add` is set, recording a SKU again replaces its line.
 
         Args:
             count: The stocktake or its id.
@@ -1206,7 +1207,7 @@ class AsyncMethods:
             UnknownCount: The stocktake does not exist.
             UnknownItem: An item does not exist.
             AlreadyExists: The stocktake has already been applied or discarded.
-            Rejected: `add` is set, and a line has been superseded.
+            Rejected: `add` is set for a superseded line, or the stock at `occurred_at` is unknown.
             TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
         """
         given: Any = options

@@ -59,6 +59,7 @@ from distinv.api.builders.stocktakes import (
     record_count,
     remove_from_count,
 )
+from distinv.api.corrections import warn_if_not_restocked
 from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
 from distinv.api.values import (
@@ -181,6 +182,8 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
         value = await send_observed(backend, call, timeout)
     else:
         value = await backend.send(call, timeout)
+    if isinstance(value, Receipt) and value.already_counted:
+        await warn_if_not_restocked(backend, call, value)
     if isinstance(value, (Reservation, Count)) and value.replayed:
         if isinstance(call.operations[0], commands.FulfillLines):
             return value  # Its version identifies the shipment for `reverse`.

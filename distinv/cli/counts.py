@@ -40,7 +40,7 @@ def add_to(commands: Commands) -> None:
     opened.add_argument("--location", default="main", help="location to count")
     add_metadata(opened)
     for name, text in (
-        ("record", "record counted quantities (do this right after counting)"),
+        ("record", "record counted quantities (with --occurred-at if they were counted earlier)"),
         ("add", "add to counted quantities, for a SKU that is on several shelves"),
     ):
         record = add_command(steps, name, _record, text)
@@ -55,7 +55,7 @@ def add_to(commands: Commands) -> None:
             "--occurred-at",
             metavar="TIME",
             type=exact_time,
-            help="time of the count, if the stock has not moved since (default: now)",
+            help="time of the count, such as 2026-01-31T08:00 (default: now)",
         )
         record.set_defaults(add=name == "add")
         add_metadata(record)

@@ -240,7 +240,7 @@ def show(
     return DONE
 
 
-def show_receipt(options: argparse.Namespace, receipt: Receipt) -> int:
+def show_receipt(options: argparse.Namespace, receipt: Receipt, *, may_undo: bool = False) -> int:
     if options.json:
         print_json(receipt)
         return DONE
@@ -251,17 +251,17 @@ def show_receipt(options: argparse.Namespace, receipt: Receipt) -> int:
         show(options, {}, LEVEL_COLUMNS, receipt.levels)
     if receipt.reservations:
         print_reservations(receipt.reservations)
-    print_unapplied(receipt)
+    print_unapplied(receipt, may_undo=may_undo)
     return DONE
 
 
-def print_unapplied(receipt: Receipt) -> None:
+def print_unapplied(receipt: Receipt, *, may_undo: bool = False) -> None:
     """Explain the movements and the counted lines that did not change the stock."""
+    why = "happened before the last count, so on_hand is unchanged"
+    if may_undo:  # A reversed count can have such lines, and still change the stock.
+        why = "is offset, so that on_hand is the last valid count plus the later movements"
     for line in receipt.already_counted:
-        say(
-            f"already counted: {line.quantity:+} of {line.sku} at {line.location} happened before "
-            "the last count, so on_hand is unchanged"
-        )
+        say(f"already counted: {line.quantity:+} of {line.sku} at {line.location} {why}")
     for each in receipt.superseded:
         say(
             f"superseded: the count of {each.counted} for {each.sku} was skipped, because its "

@@ -447,7 +447,7 @@ def _resolve(options: argparse.Namespace) -> int:
     if isinstance(found, Exception):
         raise found
     if found is not None:
-        return show_receipt(options, found)
+        return show_receipt(options, found, may_undo=True)
     return show_lines(options, {"receipt": None}, "the command has not been applied")
 
 
@@ -497,4 +497,4 @@ def _reverse(options: argparse.Namespace) -> int:
     advice = "Nothing was changed; omit the lines to reverse all that remains."
     with advising(QuantityExceeded, advice):
         receipt = with_client(options, reverse)
-    return show_receipt(options, receipt)
+    return show_receipt(options, receipt, may_undo=True)

@@ -8,7 +8,7 @@ from attrs import astuple
 from msgspec.structs import replace
 
 from distinv.errors import DistinvError, IdempotencyKeyReused, InsufficientStock
-from distinv.inventory.protocol.commands import Kind, Operation
+from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rejections import (
     Reason,
@@ -79,7 +79,7 @@ def shortage_error(shortages: Sequence[Shortage], *hint: str) -> InsufficientSto
 
 def may_be_late(operation: Operation) -> bool:
     """Return whether a physical count may already contain an operation's movement."""
-    return type(operation.about.occurred) is int and operation.kind != Kind.SET_ON_HAND
+    return type(operation.about.occurred) is int and operation.may_be_late
 
 
 def with_advice_for_late(error: InsufficientStock) -> InsufficientStock:

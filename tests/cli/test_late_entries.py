@@ -33,12 +33,12 @@ def test_late_movement_is_reported_as_already_counted(shop: CommandLine) -> None
         ("+56", ("receive", "late-1=56", *EARLIER)),
         ("-4", ("ship", "late-1=4", *EARLIER)),
         ("-1", ("fulfill", order, "late-1=1", *EARLIER)),
-        ("-3", ("reverse", mistake)),
     ):
         assert shop(*arguments).out.splitlines()[-1] == (
             f"already counted: {change} of late-1 at main happened before the last count, so "
             "on_hand is unchanged"
         )
+    assert "already counted: -3 of late-1 at main is offset" in shop("reverse", mistake).out
     assert shop("fulfill", order, *EARLIER, "--json").json["already_counted"] == [
         {"sku": "late-1", "quantity": -1, "location": "main"}
     ]
@@ -52,7 +52,7 @@ def test_movement_after_a_backdated_count_changes_the_stock(shop: CommandLine) -
     stocked(shop, "dated-1")
     shop("count", "apply", recorded(shop, "dated-1=8", *EARLIER))
     shop("ship", "dated-1=1", "--occurred-at", "2020-01-31T09:00")
-    assert on_hand(shop, "dated-1") == 7
+    assert on_hand(shop, "dated-1") == 8 - 1 + 10, "the delivery also followed the count"
 
 
 @pytest.mark.parametrize("text", ["2020-01-31", "20200131", "noon", "0001-01-01T00:00+23:00"])

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
@@ -16,10 +17,12 @@ from starlette.routing import Mount
 
 from distinv import InventoryStore, Item, LiveStock, new_key
 from distinv.credentials import make_claims, write_credential
+from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app, page
 from distinv.web.page.items import curve_of
 from distinv.web.page.language import LANGUAGES, FormError
+from distinv.web.page.visit import macros
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
@@ -307,3 +310,82 @@ def test_stock_chart_sums_all_locations():
         for limit, heights in (9, ["0.0", "0.0", "50.0"]), (1, ["50.0"]):
             entries = store.ledger(sku="A", newest_first=True, limit=limit).items
             assert re.findall(r"V([\d.]+)", curve_of(entries, store.list_levels()).path) == heights
+
+
+def test_every_ledger_kind_has_a_label():
+    label = macros("parts", LANGUAGES["en"]).kind
+    names = [KIND_NAMES[kind] for kind in DEFAULT_REASONS]
+    assert [name for name in names if label(name) == label("unknown")] == [], "see parts.html"
+
+
+def at_hour(hour):
+    return datetime(2020, 1, 31, hour, tzinfo=UTC)
+
+
+async def test_backdated_line_keeps_its_time_when_a_scan_is_taken_back(shop):
+    sheet = f"{COUNT}&at={quote('2020-01-31T10:00+02:00')}"
+    await shop.client.open_count()
+    await shop.post(sheet, code="MUG", total="21")
+    assert (await shop.post(f"{COUNT}&sku=MUG", action="take-back", difference=21)).status == 303
+    await shop.client.ship({"MUG": 1}, occurred_at=at_hour(7))
+    await shop.client.ship({"MUG": 2}, occurred_at=at_hour(9))
+    await shop.client.apply_count(1)
+    assert await shop.client.available("MUG") == 20 - 2 + 5
+
+
+async def test_backdated_scan_is_reported_as_superseded(shop):
+    await shop.client.set_on_hand("MUG", 4, force=True, reason="count")
+    await shop.client.open_count()
+    done = await shop.post(f"{COUNT}&at=2020-01-31T10:00", code="MUG")
+    assert "notice warn actions" in await shop.text(done.headers["location"])
+
+
+async def test_invalid_time_of_a_count_records_nothing(shop):
+    await shop.client.open_count()
+    for text in "noon", "2020-01-31", "2999-01-01T08:00", "0001-01-01T00:00":
+        assert b"time in the past" in (await shop.post(f"{COUNT}&at={text}", code="MUG")).body
+    assert (await shop.client.get_count(1)).lines == ()
+
+
+async def test_count_before_a_change_of_unit_is_rejected_in_german(shop):
+    await shop.client.ship({"MUG": 5})
+    await shop.client.put_item("MUG", unit="box")
+    await shop.client.open_count()
+    answer = await shop.post(f"{COUNT}&at=2020-01-31T10:00&lang=de", code="MUG")
+    assert "Zählen Sie erneut" in answer.body.decode()
+
+
+async def test_http_api_takes_the_time_of_a_count(shop):
+    async def send(method, path, hour, **body):
+        data = json.dumps({**body, "occurred_at": at_hour(hour).isoformat()}).encode()
+        return await Caller(shop.app)(method, path, body=data, content_type="application/json")
+
+    await send("PUT", "/levels/MUG", 9, on_hand=20, force=True, reason="count")
+    assert await shop.client.available("MUG") == 20 + 5
+    await shop.client.open_count()
+    answer = await send("POST", "/counts/1/record", 8, lines={"MUG": 1})
+    assert b'"superseded":true' in answer.body
+
+
+@pytest.mark.parametrize(("answer", "is_open"), [("yes", False), ("no", False), ("yes", True)])
+async def test_undo_of_a_counted_sale_asks_whether_the_goods_came_back(shop, answer, is_open):
+    undo = f"/ui/undo?seq={(await shop.client.ship({'MUG': 2})).seq}"
+    await shop.client.record_count(await shop.client.open_count(), {"MUG": 3})
+    if not is_open:
+        await shop.client.apply_count(1)
+    assert b"Did the goods come back?" in (await shop.post(undo)).body
+    for each in answer, answer, "":
+        assert (await shop.post(undo, returned=each)).status == 303
+    if is_open:
+        await shop.client.apply_count(1)
+    assert await shop.client.available("MUG") == (5 if answer == "yes" else 3)
+
+
+async def test_undone_count_is_not_reported_as_unchanged(shop):
+    count = await shop.client.set_on_hand("MUG", 50, force=True, reason="count")
+    await shop.client.receive({"MUG": 7}, occurred_at=at_hour(8))
+    done = await shop.post(f"/ui/undo?seq={count.seq}")
+    html = await shop.text(done.headers["location"])
+    assert "Undone." in html
+    assert "Counted since" not in html
+    assert await shop.client.available("MUG") == 12

@@ -262,3 +262,21 @@ def test_stray_scans_are_questioned_and_unknown_codes_assigned(shop, screen):
     screen.get_by_role("button", name="Book the delivery").click()
     expect(screen.locator("#booked")).to_contain_text("Booked: 3 items.")
     assert shop.client.available("MUG") == before + 22423
+
+
+def test_time_of_a_count_is_in_the_time_zone_of_the_browser(shop, browser):
+    count = shop.client.open_count()
+    with browser.new_context(base_url=shop.url, timezone_id="America/St_Johns") as context:
+        page = context.new_page()
+        page.goto(f"/ui/stocktake?id={count.id}")
+        page.get_by_text("Time of the count").click()
+        page.get_by_label("Counted at").fill("2020-07-01T08:00")
+        page.get_by_role("button", name="Use this time").click()
+        expect(page.locator("summary time")).to_have_attribute(
+            "datetime", "2020-07-01T08:00:00-02:30"
+        )
+        page.get_by_role("link", name="Not counted yet").click()
+        page.wait_for_url("**show=uncounted")
+        page.get_by_label("Barcode or SKU").press_sequentially("MUG\n")
+        expect(page.locator("#last .large")).to_have_text("1")
+    assert shop.client.get_count(count).lines[0].expected == 0

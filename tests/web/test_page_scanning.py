@@ -235,7 +235,10 @@ async def test_undo_works_once_and_can_bring_the_lines_back(shop):
 async def test_undo_leaves_a_later_count_unchanged(shop, kind):
     done = await (await (await visit(shop, f"/ui/scan?kind={kind}")).scan("MUG")).send("book")
     await shop.client.set_on_hand("MUG", 5, force=True, reason="count")
-    assert "stays as counted: MUG" in (await done.undo()).text
+    page = await done.undo()
+    if kind == "sale":
+        page = await submit(shop, page.link("/ui/undo"), returned="no")
+    assert "stays as counted: MUG" in page.text
     assert await on_hand(shop) == 5
 
 

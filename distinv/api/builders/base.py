@@ -45,7 +45,7 @@ class CommandOptions(TypedDict, total=False):
         reference: Id of the related document, such as an order or an invoice. At most 255
             characters.
         note: Free text of at most 2,000 characters.
-        occurred_at: Timezone-aware time at which the event happened. It does not affect the order
+        occurred_at: Timezone-aware time of the movement or count. It does not affect the order
             of commands. A movement that is at least five minutes old and happened before its
             level's last physical count leaves `on_hand` unchanged, because the count contains it.
         late: Pass "apply" to change `on_hand` even if a count already contains the movement.

@@ -176,8 +176,8 @@ def set_on_hand(
     Pass exactly one of `if_version`, `if_on_hand` and `force=True`. The two preconditions prevent
     overwriting a sale that happened after you read the level.
 
-    This supersedes the level's lines in open stocktakes. With `reason="count"`, it is also the
-    level's last physical count, which contains all earlier movements.
+    This supersedes the level's earlier lines in open stocktakes. With `reason="count"`, it is a
+    physical count at `occurred_at`: later movements are kept, and a later count supersedes it.
 
     Args:
         sku: SKU of the item.
@@ -194,6 +194,7 @@ def set_on_hand(
     Raises:
         StaleVersion: The precondition failed. The error holds the current level.
         InsufficientStock: `quantity` is less than the reserved and committed units.
+        Rejected: The stock at the time of a back-dated count is unknown. Count again.
         UnknownItem: The item does not exist.
         UnknownLocation: The location does not exist.
     """
@@ -249,12 +250,13 @@ def reverse(
     """Take back goods from a sale, or undo the stock movements of a mistaken command.
 
     The inventory remembers how much of each line has been reversed, and never reverses more than
-    the command moved. The reference defaults to that of a sale.
+    the command moved. The reference defaults to that of a sale. A reversed count never happened.
 
     With the reason "correction", the entry is taken to be a mistake. If its level has been counted
     since, `on_hand` is already right and stays unchanged. With the reason "returned", or with any
     other reason for a sale, the goods really move. The default is "returned" for a sale that is
-    reversed in parts or with `location` or `restock`, and "correction" otherwise.
+    reversed in parts or with `location` or `restock`, and "correction" otherwise. If that default
+    leaves a sale's goods out of the stock, a warning is logged; repeat the call with "returned".
 
     Args:
         seq: The receipt or the seq of the command to reverse.
@@ -275,6 +277,7 @@ def reverse(
         InvalidRequest: The command moved no stock, or `location` or `restock` is given for a
             command that is not a sale.
         InsufficientStock: The units that the command added are no longer available.
+        Rejected: The history does not determine the resulting stock. Count again.
         StaleVersion: The unit or scale of one of its items has changed since.
     """
     if isinstance(seq, Receipt):

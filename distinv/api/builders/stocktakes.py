@@ -55,11 +55,9 @@ def record_count(
 ) -> Call[tuple[CountLine, ...]]:
     """Record counted quantities in an open stocktake.
 
-    Each quantity is compared with the stock on hand when this command is applied, so record it
-    right after counting. Unless `add` is set, recording a SKU again replaces its line.
-
-    `occurred_at` gives the time of the count for the rules on late movements, but does not change
-    the expected quantities. A line that is older than its level's last count is superseded at once.
+    Each quantity is compared with the stock at the time of the count, which is `occurred_at` or
+    now. A line that is older than its level's last count or `set_on_hand` is superseded at once.
+    Unless `add` is set, recording a SKU again replaces its line.
 
     Args:
         count: The stocktake or its id.
@@ -75,7 +73,7 @@ def record_count(
         UnknownCount: The stocktake does not exist.
         UnknownItem: An item does not exist.
         AlreadyExists: The stocktake has already been applied or discarded.
-        Rejected: `add` is set, and a line has been superseded.
+        Rejected: `add` is set for a superseded line, or the stock at `occurred_at` is unknown.
         TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
     """
     kind = commands.AddToCount if flag("add", add) else commands.RecordCount

@@ -3,13 +3,33 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
 from zlib import crc32
 
+from distinv._util.times import parse_time
+from distinv.api.backend import backend_of
+from distinv.api.query_builders import PreparedQuery
 from distinv.client.attempts import is_unsupported
 from distinv.errors import DistinvError, IdempotencyKeyReused, Rejected, VersionMismatch
-from distinv.model import Count, CountLine, Item
+from distinv.inventory.protocol.queries import CountsQuery
+from distinv.model import Count, CountLine, Item, datetime_of
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import Visit
+from distinv.wire.versions import Since
+
+
+def counted_at(visit: Visit) -> datetime | None:
+    """Return the time of the count that the visitor chose, or None for now."""
+    _, text = visit.language, visit.query.get("at")
+    if not text:
+        return None
+    if visit.has_server_before(Since.ONE_COUNT_RULE):
+        raise FormError(_("The servers need an upgrade to accept the time of a count."))
+    with suppress(ValueError):
+        if datetime_of(0) < (at := parse_time(text)) < datetime.now(UTC) + timedelta(minutes=5):
+            return at
+    raise FormError(_("The time of the count must be an unambiguous time in the past."))
 
 
 async def record_scan(visit: Visit, number: int, item: Item) -> None:
@@ -17,7 +37,9 @@ async def record_scan(visit: Visit, number: int, item: Item) -> None:
     _, total, key = visit.language, visit.form.get("total", "").strip(), visit.form.get("key")
     if total:
         counted = visit.quantity(total, item)
-        await visit.client.record_count(number, {item.sku: counted}, idempotency_key=key)
+        await visit.client.record_count(
+            number, {item.sku: counted}, occurred_at=counted_at(visit), idempotency_key=key
+        )
     elif item.scale:
         raise FormError(
             _("{sku} is measured in {unit}: enter the total.", sku=item.sku, unit=item.unit)
@@ -30,11 +52,12 @@ async def add(visit: Visit, number: int, sku: str, quantity: int) -> None:
     """Add to an item's count. Adding 0 records that there are none, unless someone found some."""
     _, client, key = visit.language, visit.client, visit.form.get("key")
     key = key and f"{key}-{crc32(sku.encode()):x}"
+    record = partial(client.record_count, occurred_at=counted_at(visit), idempotency_key=key)
     # On servers that cannot add, a retried scan computes a different total, so its key is rejected
     # as reused. That means the scan was already counted.
     with suppress(IdempotencyKeyReused):
         try:
-            await client.record_count(number, {sku: quantity}, add=True, idempotency_key=key)
+            await record(number, {sku: quantity}, add=True)
             return
         except DistinvError as error:
             if not is_unsupported(error) and type(error) is not Rejected:
@@ -47,7 +70,7 @@ async def add(visit: Visit, number: int, sku: str, quantity: int) -> None:
             if isinstance(error, Rejected):
                 raise
         total = quantity + (line.counted if line else 0)
-        await client.record_count(number, {sku: total}, idempotency_key=key)
+        await record(number, {sku: total})
 
 
 async def take_back(visit: Visit, number: int, sku: str, *, whole_line: bool) -> int:
@@ -72,12 +95,24 @@ async def take_back(visit: Visit, number: int, sku: str, *, whole_line: bool) ->
                 _("The servers need an upgrade to remove a line. Enter the right total instead.")
             ) from None
         return line.counted
-    # A total is compared with the current stock, which may have moved since the line was counted.
+    if not visit.has_server_before(Since.ONE_COUNT_RULE):
+        at = await _time_of(visit, number, sku)
+        (new,) = await client.record_count(number, {sku: line.counted - 1}, occurred_at=at)
+        if new.expected == line.expected or new.superseded:
+            return 0
+    # Protocol 3 compares a total with the current stock, which may have moved since the count.
     total = (await client.level(sku, count.location)).on_hand + line.variance - 1
     if total < 0:
         raise FormError(_("The stock has changed since the count. Enter a new total."))
     await client.record_count(number, {sku: total})
     return 0
+
+
+async def _time_of(visit: Visit, number: int, sku: str) -> datetime | None:
+    """Return the time at which a line was counted, which a `CountLine` omits."""
+    query = PreparedQuery(CountsQuery(number), lambda answer: answer.counts[0].lines)
+    rows = await backend_of(visit.client).query(query)
+    return next((datetime_of(row.time_us) for row in rows if row.sku == sku and row.seq), None)
 
 
 def _line_of(count: Count, sku: str) -> CountLine | None:

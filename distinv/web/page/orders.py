@@ -8,8 +8,6 @@ from typing import Literal, NamedTuple
 
 from starlette.responses import Response
 
-from distinv.api.backend import backend_of
-from distinv.entry import NodeId
 from distinv.errors import DistinvError, InvalidRequest, ReservationClosed, UnknownReservation
 from distinv.model import MAIN, Cursor, Item, Page, Reservation, ReservationState
 from distinv.web.page.language import FormError
@@ -164,7 +162,7 @@ def _reservations(visit: Visit) -> Fetch[Reservation]:
                 )
             except InvalidRequest:
                 # Servers before protocol 3 know no backorders.
-                if state != "waiting" or not _has_older_server(visit):
+                if state != "waiting" or not visit.has_server_before(Since.ORDERS):
                     raise
             else:
                 pages.append(page)
@@ -210,10 +208,3 @@ def _goods_of(lines: list[OrderLine]) -> Literal["missing", "contested", "there"
     if any(line.is_contested for line in lines):
         return "contested"
     return "there" if any(line.open for line in lines) else ""
-
-
-def _has_older_server(visit: Visit) -> bool:
-    endpoint = backend_of(visit.client).endpoint
-    return endpoint is not None and any(
-        0 < endpoint.protocol_of(NodeId(each.node)) < Since.ORDERS for each in visit.client.servers
-    )

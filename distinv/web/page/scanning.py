@@ -161,7 +161,7 @@ class _Screen:
         if self.draft.lines:
             raise FormError(_("Book or remove the current lines first."))
         booking = await read_booking(self._visit, seq)
-        if not booking.entries:
+        if not booking.entries or any(each.kind not in _KINDS for each in booking.entries):
             return
         first = booking.entries[0]
         counted = set(booking.counted_since)
@@ -170,7 +170,7 @@ class _Screen:
             text = _.entry(amount, items.get(sku, Item(sku)))
             self.draft.lines.append(DraftLine(sku, True, text, text))
         self.settings |= {
-            "kind": _KINDS.get(first.kind, ""),
+            "kind": _KINDS[first.kind],
             "location": booking.locations[0],
             "delivery_note" if first.kind == "receive" else "reference": first.reference or "",
             "note": first.note or "",

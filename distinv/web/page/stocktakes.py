@@ -72,6 +72,11 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
     shown = {"review": None, "uncounted": copy.position}.get(show, copy.counted_at)
     if visit.is_unchanged(shown):
         return visit.not_modified()
+    try:
+        at = counting.counted_at(visit)
+    except FormError as error:
+        at = None
+        visit.fail(error)
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     may_count = count.state == "open" and may_change(visit, "count", [count.location])
     if not ((show == "review" and may_count) or (show == "uncounted" and count.state == "open")):
@@ -86,6 +91,7 @@ async def stocktake(visit: Visit, unknown_code: str = "") -> Response:
         copy=copy,
         count=count,
         show=show,
+        at=at,
         may_count=may_count,
         rows=rows[(page - 1) * ROWS : page * ROWS],
         page=page,

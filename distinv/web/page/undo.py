@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
 from attrs import frozen
 from starlette.responses import Response
 
+from distinv.api.corrections import SALES
 from distinv.errors import AlreadyExists, DistinvError, InsufficientStock
 from distinv.model import LedgerEntry, Receipt
 from distinv.web.page.listing import may_change
@@ -38,14 +40,17 @@ class Booking:
         entries = sorted(self.entries or (), key=lambda entry: entry.delta > 0)
         return list(dict.fromkeys(entry.location for entry in entries))
 
+    @property
+    def is_sale(self) -> bool:
+        return bool(self.entries) and all(entry.kind in SALES for entry in self.entries or ())
+
     def may_undo(self, visit: Visit) -> bool:
         """Return whether there is anything to undo, and the visitor's credential allows it."""
         if self.is_undone or not may_change(visit, "read", self.locations):
             return False
         if self.entries is None:
             return visit.may("count")
-        is_sale = all(entry.kind in ("ship", "fulfill") for entry in self.entries)
-        return bool(self.entries) and (visit.may("count") or (is_sale and visit.may("sell")))
+        return bool(self.entries) and (visit.may("count") or (self.is_sale and visit.may("sell")))
 
 
 def routes() -> list[PageRoute]:
@@ -71,8 +76,13 @@ async def read_booking(visit: Visit, seq: int, *, is_undone: bool = False) -> Bo
     if not isinstance(reversal, Receipt):
         return Booking(seq, entries, is_undone)
     undone = await _entries(visit, reversal.seq)
-    counted = dict.fromkeys(each.sku for each in undone if each.kind == "already_counted")
-    return Booking(seq, entries, True, list(counted))
+    counted = [(each.sku, each.location) for each in undone if each.kind == "already_counted"]
+    # A reversed count can have such an entry, and still change the stock.
+    changes: Counter[tuple[str, str]] = Counter()
+    for each in undone:
+        changes[each.sku, each.location] += each.delta
+    kept = dict.fromkeys(sku for sku, location in counted if not changes[sku, location])
+    return Booking(seq, entries, True, list(kept))
 
 
 async def _entries(visit: Visit, seq: int) -> list[LedgerEntry]:
@@ -93,14 +103,30 @@ def _key_of(seq: int) -> str:
     return f"page-undo-{seq}"
 
 
+async def _may_be_counted(visit: Visit, booking: Booking) -> bool:
+    client, seq = visit.client, booking.seq
+    async for count in client.iter_counts():
+        if count.state == "open" and count.location in booking.locations:
+            return True
+    for sold in booking.entries or ():
+        async for entry in client.iter_ledger(sku=sold.sku, location=sold.location, since=seq):
+            if entry.reason == "count" or entry.kind == "apply_count":
+                return True
+    return False
+
+
 async def _undo(visit: Visit) -> Response:
-    """Reverse a command as a mistake, so that a level that was counted since stays unchanged."""
-    seq = visit.number("seq")
+    """Reverse a command as a mistake. Where it matters, first ask if sold goods came back."""
+    seq, answer = visit.number("seq"), visit.form.get("returned")
+    reason = "returned" if answer == "yes" else "correction"
     try:
+        if not answer:
+            if (booking := await read_booking(visit, seq)).is_undone:
+                return visit.redirect(visit.back(), undone=seq)
+            if booking.is_sale and await _may_be_counted(visit, booking):
+                return visit.render("undo", shortages=(), may_retry=False)
         with suppress(AlreadyExists):
-            receipt = await visit.client.reverse(
-                seq, reason="correction", idempotency_key=_key_of(seq)
-            )
+            receipt = await visit.client.reverse(seq, reason=reason, idempotency_key=_key_of(seq))
             await visit.catch_up(receipt.seq)
     except InsufficientStock as error:
         return visit.render("undo", 409, shortages=error.shortages, may_retry=False)

@@ -14,9 +14,11 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from distinv import errors
+from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.credentials import Claims
+from distinv.entry import NodeId
 from distinv.http_errors import detail_of, status_of
 from distinv.model import MAIN, Item, Receipt, Shortage
 from distinv.web.conditions import for_query
@@ -104,6 +106,12 @@ class Visit:
     def may(self, right: str) -> bool:
         """Return whether to show the forms that need `right`. This does not enforce the right."""
         return self.claims is None or self.claims.may(right)
+
+    def has_server_before(self, protocol: int) -> bool:
+        endpoint = backend_of(self.client).endpoint
+        return endpoint is not None and any(
+            0 < endpoint.protocol_of(NodeId(each.node)) < protocol for each in self.client.servers
+        )
 
     def locations(self) -> list[str]:
         """Return the locations where the visitor may change stock."""
@@ -299,6 +307,8 @@ class Visit:
                 return _("There is no such stocktake.")
             case errors.AlreadyExists():
                 return _("This stocktake is closed.")
+            case errors.Rejected(reason=str(reason)) if reason.startswith("history_"):
+                return _("Not booked: the stock cannot be computed from the history. Count again.")
         return detail_of(error)
 
     def _describe(self, shortage: Shortage) -> str:

@@ -76,7 +76,17 @@ function showWaiting() {
   for (const button of document.querySelectorAll("#finish button, #last button")) button.disabled = scans.length > 0;
 }
 
+// Without the browser's UTC offset on that day, the server would assume its own time zone.
+function addOffset({ formData }) {
+  const at = formData.get("at");
+  if (!at) return;
+  const minutes = new Date(at).getTimezoneOffset();
+  const offset = new Date(Math.abs(minutes) * 60000).toISOString().slice(11, 16);
+  formData.set("at", `${at}${minutes > 0 ? "-" : "+"}${offset}`);
+}
+
 if (byId("scan")) {
+  byId("when").addEventListener("formdata", addOffset);
   window.hasUnsaved = () => scans.length > 0;
   queueScans(byId("scan"));
 }
