@@ -317,3 +317,11 @@ def test_two_write_offs_in_one_command_are_counted_once_each(shop):
     mistake = shop.execute([calls.reverse(sale.seq, lines={"MUG": 2}, restock=False)] * 2)
     with pytest.raises(QuantityExceeded, match="4 left"):
         shop.reverse(mistake.seq, lines={"MUG": 5})
+
+
+def test_partial_reversal_reaches_the_sale_through_a_series_of_reversals(shop):
+    sale = shop.purchase({"MUG": 6})
+    again = shop.reverse(shop.reverse(shop.reverse(sale, {"MUG": 2})))
+    shop.reverse(again, {"MUG": 1})
+    shop.reverse(sale)
+    assert shop.mugs == 20

@@ -184,13 +184,12 @@ def test_undo_leaves_a_returned_replacement_alone(shop, other):
 def test_import_and_undo_follow_chains_of_reversals(shop, seed):
     random = Random(seed)
     sold = shop.load("orders", RETURNS, "7,A,6,0")
-    depths = {sold.seq: 0}
+    seqs = [sold.seq]
     for _ in range(6):
         lines = random.choice([None, {"A": 1}, {"A": 2}])
         with suppress(Refused):
             reference = random.choice([None, "7"])
-            seq = random.choice([seq for seq in depths if depths[seq] < 3])
-            depths[shop.reverse(seq, lines, reference=reference).seq] = depths[seq] + 1
+            seqs.append(shop.reverse(random.choice(seqs), lines, reference=reference).seq)
     before = shop.stock()
     returned = shop.load("orders", RETURNS, "7,A,6,6")
     assert (returned.errors, shop.stock()) == ((), [30])

@@ -134,22 +134,21 @@ class Allowance:
     def give_back(self, before: Totals, after: Totals) -> list[Reversed | PartlyReversed]:
         """Undo the command's use of other allowances, as far as its own totals have now grown."""
         transaction, own = self._transaction, self.record.seq
-        subjects = [each.subject for each in self.record.effects]
-        seqs = [each.seq for each in subjects if isinstance(each, Reversed | PartlyReversed)]
-        pools = self._pool(before), self._pool(after)
+        seqs, pools = _reversed_by(self.record), (self._pool(before), self._pool(after))
         places = {key[0]: key[1] for key, line in self.lines.items() if not line.is_shipped}
         levels = {key[:2] for key, line in self.lines.items() if not line.is_shipped}
         stored = []
-        for record in filter(None, map(self._record, dict.fromkeys(seqs))):
+        for record in filter(None, map(self._record, seqs)):
             _charge(transaction, record)
             other = Allowance(transaction, record)
             earlier, later, now = other.done(own - 1), other.done(own), other.done(transaction.seq)
-            new = dict(now)
+            new, depth = dict(now), len(seqs.keys() & _reversed_by(record))
             for key, line in other.lines.items():
                 used = later.get(key, 0) - earlier.get(key, 0)
                 # A return may have put the goods at another location.
-                source = key[0], key[1] if key[:2] in levels else places.get(key[0]), used > 0
-                if share := _take(pools[1], source, used) - _take(pools[0], source, used):
+                source = key[0], key[1] if key[:2] in levels else places.get(key[0], "")
+                step = depth, used > 0
+                if share := pools[1].take(source, step, used) - pools[0].take(source, step, used):
                     new[key] = max(0, now.get(key, 0) - share)
                     if new[key] > line.units:
                         raise OperationRejected(Reason.NOT_RETURNABLE, record.seq)
@@ -157,12 +156,34 @@ class Allowance:
                 stored.append(other.store(new))
         return stored
 
-    def _pool(self, done: Totals) -> Counter[object] | None:
-        """Return the units to give back and to take again at each level, or None for all."""
+    def _pool(self, done: Totals) -> _Pool:
         own = {key: done.get(key, 0) for key, line in self.lines.items() if not line.is_shipped}
-        if all(units == self.lines[key].units for key, units in own.items()):
-            return None
-        return Counter({(*key[:2], gives): own[key] for key in own for gives in (True, False)})
+        is_whole = all(units == self.lines[key].units for key, units in own.items())
+        return _Pool(
+            None if is_whole else {key[:2]: units for key, units in own.items()}, Counter()
+        )
+
+
+class _Pool(NamedTuple):
+    """The reversed units of a reversal. They count once for each step of a series of reversals."""
+
+    units: dict[tuple[str, str], int] | None
+    """The units by level, or None for all."""
+    taken: Counter[object]
+
+    def take(self, level: tuple[str, str], step: object, wanted: int) -> int:
+        """Take as much of a signed quantity as is left."""
+        if self.units is None:
+            return wanted
+        share = min(abs(wanted), self.units.get(level, 0) - self.taken[level, step])
+        self.taken[level, step] += share
+        return share if wanted > 0 else -share
+
+
+def _reversed_by(record: Record) -> dict[int, None]:
+    """Return the seqs whose totals a command has changed, in order."""
+    subjects = [each.subject for each in record.effects]
+    return {each.seq: None for each in subjects if isinstance(each, Reversed | PartlyReversed)}
 
 
 def _moved(record: Record) -> Counter[tuple[str, str]]:
@@ -184,12 +205,3 @@ def _charge(transaction: Transaction, record: Record) -> None:
     """Charge a pass over a record, which each operation of a command may repeat."""
     sizes = [1 + len(each.lines) for each in record.effects if each.kind != Kind.KEY]
     Timeline.of(transaction).charge(sum(sizes))
-
-
-def _take(pool: Counter[object] | None, source: object, units: int) -> int:
-    """Take as much of a signed quantity as a pool has."""
-    if pool is None:
-        return units
-    share = min(abs(units), pool[source])
-    pool[source] -= share
-    return share if units > 0 else -share

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from math import inf
 
 from distinv.testing.reference.declarations import COMMANDS
-from distinv.testing.reference.state import Effects, Parts, Quantities, Rejection, State
+from distinv.testing.reference.state import Effects, LevelKey, Parts, Quantities, Rejection, State
 from distinv.wire.versions import Since
 
 
@@ -93,15 +93,17 @@ def give_back(state: State, seq: int, before: Parts, after: Parts) -> None:
 def _given_back(state: State, seq: int, rest: Parts) -> dict[int, Parts]:
     done = {at[0]: size - rest[at] for at, size in sizes(state, seq).items() if not at[1]}
     is_whole = not any(rest[key, False] for key in done)
-    pools, by_sku = {1: Counter(done), -1: Counter(done)}, {key[0]: key for key in done}
+    pools: dict[tuple[int, int], Counter[LevelKey]] = defaultdict(lambda: Counter(done))
+    by_sku = {key[0]: key for key in done}
     result: dict[int, Parts] = {at: {} for at in state.history[seq].undone if at in state.history}
     for other, shares in result.items():
         later = left(state, other, seq)
+        depth = len({*state.history[other].undone} & {*state.history[seq].undone})
         for part, earlier in left(state, other, seq - 1).items():
             # A return may have put the goods at another location.
             key = part[0] if part[0] in done else by_sku.get(part[0][0], part[0])
             used, sign = abs(earlier - later[part]), 1 if earlier > later[part] else -1
-            share = used if is_whole else min(used, pools[sign][key])
-            pools[sign][key] -= share
+            share = used if is_whole else min(used, pools[depth, sign][key])
+            pools[depth, sign][key] -= share
             shares[part] = sign * share
     return result
