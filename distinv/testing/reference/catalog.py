@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from distinv.model import MAIN
-from distinv.testing.reference.declarations import Draw, command, query
+from distinv.testing.reference.declarations import COMMANDS, Draw, command, query
 from distinv.testing.reference.state import Rejection, Row, State, check_version, find, matching
 from distinv.wire.versions import Since
 
@@ -98,6 +98,9 @@ def set_thresholds(state: State, sku: str, reorder_point: int | None) -> None:
     else:
         state.reorder_points[sku] = reorder_point
     state.report("thresholds", state.threshold(sku))
+
+
+COMMANDS["set_reorder_point"] = COMMANDS["set_thresholds"]
 
 
 def _has_stock(state: State, **filters: str) -> bool:
