@@ -12,6 +12,7 @@ from distinv.api.calls import together
 from distinv.inventory.apply import timeline
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
+from distinv.inventory.protocol.rejections import Reason
 from distinv.model import datetime_of
 from distinv.wire.batch import ClusterSettings
 
@@ -299,6 +300,24 @@ def test_item_that_left_in_an_exchange_can_be_returned_once(shop, count, sku):
     with pytest.raises(QuantityExceeded, match=r"left to reverse\."):
         shop.reverse(exchange, reason="returned")
     assert (shop.mugs, shop.available("CUP")) == (20, 20)
+
+
+def test_protocol_3_return_that_is_called_a_correction_has_no_certain_time():
+    log = Log()
+    log.set_voters()
+    session = log.open()
+    log.append(ClusterSettings(3))
+    steps = [
+        calls.put_item("MUG"),
+        calls.receive({"MUG": 9}),
+        calls.purchase({"MUG": 4}),
+        calls.set_on_hand("MUG", 5, force=True, reason="count"),
+        calls.reverse(3, location="main", reason="correction"),
+    ]
+    for number, call in enumerate(steps, 1):
+        log.send(session, number, call)
+    log.append(ClusterSettings(4))
+    assert outcome(log.send(session, 6, calls.reverse(5))).reason == Reason.HISTORY_UNCERTAIN
 
 
 def test_write_off_from_a_command_that_received_more_is_reversed_unit_by_unit(shop):

@@ -95,7 +95,7 @@ class Timing:
         shifts: Sequence[Shift],
         change: Callable[[], Subject | None] = lambda: None,
         *,
-        is_return: bool = False,
+        is_return: bool | None = None,
     ) -> None:
         """Like `Transaction.record`, but with the corrections that late movements need.
 

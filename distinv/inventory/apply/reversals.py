@@ -90,7 +90,7 @@ def _reverse_lines(transaction: Transaction, operation: ReverseLines) -> None:
         _check(transaction, deltas, timing.uncounted(deltas.items()))
         is_marked = is_new and is_return and about.reason != RETURNED
         store = partial(allowance.store, total)
-        timing.record(Kind.REVERSE, about, _shifts(deltas), store, is_return=is_marked)
+        timing.record(Kind.REVERSE, about, _shifts(deltas), store, is_return=is_marked or None)
     for subject in allowance.give_back(done, total) if is_new else ():
         transaction.record(Kind.REVERSE, about, subject=subject)
 
@@ -119,6 +119,8 @@ def _correct(
         transaction.record(Kind.REVERSE, about, _shifts(deltas), allowance.store(total))
         if has_counts or any(each.count for change in changes.values() for each in change.events):
             transaction.annotate(counting.store_counts(transaction, changes))
+        elif about.reason == ReverseLines.reason:
+            transaction.annotate((), is_return=False)
     counting.update_open_lines(transaction, changes)
 
 

@@ -246,6 +246,10 @@ class Timeline:
         # Protocol 3 did not record `is_return`.
         if key not in original.lines or (reason not in ("", "correction") and original.is_sale):
             return [Event(line.delta, moments)]
+        if reason and effect.is_return is None and original.is_sale:
+            # With a location, this "correction" was a return, and the ledger does not say so.
+            sold = self.events(original, key, depth + 1) if line.delta else []
+            return [Event(line.delta, (*moments, *[at for each in sold for at in each.moments]))]
         is_last = isinstance(effect.subject, Reversed)
         return self.correction(original, key, line.delta, depth + 1, is_last=is_last)
 

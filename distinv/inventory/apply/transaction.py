@@ -121,9 +121,9 @@ class Transaction(msgspec.Struct):
             self.subjects.append(subject)
             self.weight += len(subject.lines)
 
-    def annotate(self, recounts: tuple[Recount, ...], is_return: bool = False) -> None:
+    def annotate(self, recounts: tuple[Recount, ...], is_return: bool | None = None) -> None:
         """Set the fields of protocol 4 in the last effect, which must have a subject."""
-        if recounts or is_return:
+        if recounts or is_return is not None:
             self.effects[-1] += recounts, is_return
 
     def _add_level_undo(self, shifts: Iterable[Shift]) -> None:

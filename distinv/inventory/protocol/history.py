@@ -146,8 +146,8 @@ class Effect(ArrayStruct, frozen=True):
     """The new state of any other record that the operation changed, such as a reservation."""
     recounts: tuple[Recount, ...] = ()
     """One entry for each line, or none. Protocol 4 added this field and the next."""
-    is_return: bool = False
-    """Whether a reversal moves goods, although its reason is not `RETURNED`."""
+    is_return: bool | None = None
+    """Whether a reversal moves goods, if its reason leaves that open. None if not recorded."""
 
 
 class Record(msgspec.Struct, frozen=True):

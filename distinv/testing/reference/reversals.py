@@ -11,6 +11,7 @@ from distinv.testing.reference.counting import (
     book,
     move,
     movement_instant,
+    movement_moment,
     uncounted,
     withdraw_count,
 )
@@ -97,11 +98,15 @@ def reverse(
     if is_new and events:
         _correct(state, deltas, events, has_counts)
     else:
+        moments = _when(original) if events else None
+        is_unclear = state.effects.given_reasons[-1] not in (None, "returned")
+        if not is_new and of_sale and is_unclear and state.about["late"] != "apply":
+            moments = moments or dict.fromkeys(deltas, movement_moment(state))
+            events = {key: [_unmarked(state, seq, key, deltas[key])] for key in deltas}
         for key, each in events.items():
             state.remember(key, *each)
         for key in () if is_new else deltas:
             withdraw_count(state, key, seq)
-        moments = _when(original) if events else None
         state.check_free(uncounted(state, negated(deltas), moments))
         book(state, deltas, moments)
     unmoved = {key: 1 if any(deltas.values()) else wanted.get((key, True), 1) for key in deltas}
@@ -150,6 +155,14 @@ def _undoing(
         return whole
     is_withdrawn = is_last and any(each.count for each in events)
     return [*whole, evolve(part, delta=rest)] if is_withdrawn else [part]
+
+
+def _unmarked(state: State, seq: int, key: LevelKey, delta: int) -> Event:
+    """Return the event for an old reversal of a sale, whose record may not say if goods moved."""
+    own, may_correct = movement_instant(state), delta and state.about["reason"] == "correction"
+    sales = [each for each in state.bookings.get(key, ()) if may_correct and each.seq == seq]
+    sold = [at for each in sales for event in each.events for at in event.instants]
+    return Event(delta, (own, *sold), corrects=((seq, own, False),))
 
 
 def _correct(
