@@ -26,7 +26,7 @@ from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Cursor, ExportReport, Page, Progress, Receipt
 
 if TYPE_CHECKING:  # `files` imports this module, and is loaded on first use.
-    from distinv.files.exporting import ConsistentExport
+    from distinv.files.export.exporting import ConsistentExport
 
 T = TypeVar("T")
 B_co = TypeVar("B_co", bound="Backend", covariant=True)

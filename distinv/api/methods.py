@@ -168,7 +168,8 @@ class AsyncInventory(AsyncMethods):
             UnknownCount: The stocktake `count` does not exist.
             PermissionDenied: The credential does not permit this kind of import.
         """
-        from distinv.files import import_export, table  # `files` is loaded on first use.
+        from distinv.files import import_export
+        from distinv.files.reading import table  # `files` is loaded on first use.
 
         return await import_export.import_file(
             self._backend,
@@ -218,7 +219,7 @@ class AsyncInventory(AsyncMethods):
             NotFound: The history has no import with this id.
             InvalidRequest: The import was into a stocktake, or the inventory is partitioned.
         """
-        from distinv.files import undo  # `files` is loaded on first use.
+        from distinv.files.booking import undo  # `files` is loaded on first use.
 
         return await undo.undo_import(self._backend, text_id(import_id), dry_run=dry_run)
 
@@ -259,7 +260,7 @@ class AsyncInventory(AsyncMethods):
             InvalidRequest: The options conflict, the format cannot represent the data, or the
                 history does not include `at`.
         """
-        from distinv.files import exporting  # `files` is loaded on first use.
+        from distinv.files.export import exporting  # `files` is loaded on first use.
 
         open_export = partial(
             exporting.ConsistentExport, path, what, format, for_excel=for_excel, separator=separator

@@ -25,16 +25,16 @@ from distinv.errors import (
     TooManyLines,
     Unavailable,
 )
-from distinv.files.barcodes import CodeLookup
-from distinv.files.detection import check_options, open_table
-from distinv.files.import_rows import kind_of
-from distinv.files.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, Batch, Import, in_parts
-from distinv.files.names import Names
-from distinv.files.order_booking import OrderBooking
-from distinv.files.order_import import OrderImport
-from distinv.files.preview import Key, key_of
-from distinv.files.reimport import id_after_undos, still_booked, was_used
-from distinv.files.table import ReadingOptions
+from distinv.files.booking.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, Batch, Import, in_parts
+from distinv.files.booking.reimport import id_after_undos, still_booked, was_used
+from distinv.files.checking.barcodes import CodeLookup
+from distinv.files.checking.names import Names
+from distinv.files.checking.preview import Key, key_of
+from distinv.files.orders.order_booking import OrderBooking
+from distinv.files.orders.order_import import OrderImport
+from distinv.files.reading.import_rows import kind_of
+from distinv.files.reading.table import ReadingOptions
+from distinv.files.suggesting.detection import check_options, open_table
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow

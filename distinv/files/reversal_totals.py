@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from distinv.files.import_history import import_in_note, with_restoring
-from distinv.files.preview import Key
+from distinv.files.booking.import_history import import_in_note, with_restoring
+from distinv.files.checking.preview import Key
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import SALE_KINDS, Effect, Kind, PartlyReversed, Reversed
 from distinv.inventory.protocol.queries import HistoryRow

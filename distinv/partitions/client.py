@@ -74,7 +74,7 @@ from distinv.partitions.results import NO_SEQ, in_line_order, may_be_late, with_
 from distinv.partitions.watching import MergedWatch
 
 if TYPE_CHECKING:  # `files` is loaded on first use.
-    from distinv.files.exporting import ConsistentExport
+    from distinv.files.export.exporting import ConsistentExport
 
 T = TypeVar("T")
 

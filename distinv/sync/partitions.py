@@ -14,7 +14,7 @@ from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow
 from distinv.sync.partition_methods import PartitionMethods
 
 if TYPE_CHECKING:  # `files` is loaded on first use.
-    from distinv.files.exporting import ConsistentExport
+    from distinv.files.export.exporting import ConsistentExport
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ import anyio
 import pytest
 
 from distinv import InsufficientStock, InventoryClient
-from distinv.files import undo
+from distinv.files.booking import undo
 from distinv.testing import MemoryCluster
 
 pytestmark = pytest.mark.anyio

@@ -13,7 +13,7 @@ from inventory_kit import CheckedStore, intercept
 
 from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, StorageError
-from distinv.files import writing
+from distinv.files.export import writing
 
 
 def test_export_writes_on_hand_levels_and_summary(shop: CheckedStore, tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from inventory_kit import CheckedStore, intercept
 from distinv.api.calls import Call, put_item, put_location
 from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, Unavailable
-from distinv.files import importing
+from distinv.files.booking import importing
 from distinv.model import ImportReport
 
 Write = Callable[[str], Path]

@@ -12,7 +12,7 @@ from distinv import InventoryStore
 from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest, VersionMismatch
-from distinv.files import workbook
+from distinv.files.parsing import workbook
 from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.queries import BarcodeQuery, ItemListQuery, ReorderPointsQuery
 from distinv.model import ImportReport

@@ -13,7 +13,7 @@ import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
 
 from distinv.api.store import InventoryStore
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files import json_cells, workbook
+from distinv.files.parsing import json_cells, workbook
 from distinv.model import ImportReport
 from distinv.testing.fuzzing.workbooks import FORMATS, packed
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from distinv import AnswerNeeded, InventoryStore, Question
-from distinv.files.evidence import CHUNK_ROWS
-from distinv.files.systems import systems
+from distinv.files.suggesting.evidence import CHUNK_ROWS
+from distinv.files.suggesting.systems import systems
 
 START = {"CUP": 50, "JUG": 50, "CUP@harbour": 50}
 

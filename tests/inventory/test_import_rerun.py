@@ -10,7 +10,7 @@ import pytest
 from inventory_kit import CheckedStore
 
 from distinv.errors import InvalidRequest
-from distinv.files import importing
+from distinv.files.booking import importing
 from distinv.model import ImportReport
 
 

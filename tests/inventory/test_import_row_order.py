@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from inventory_kit import CheckedStore
 
-from distinv.files import importing
+from distinv.files.booking import importing
 from distinv.model import ImportReport
 
 Adjust = Callable[..., ImportReport]

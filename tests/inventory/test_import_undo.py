@@ -23,7 +23,7 @@ from distinv import (
 )
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded
-from distinv.files import importing, undo
+from distinv.files.booking import importing, undo
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 

@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from distinv.errors import InvalidRequest
-from distinv.files import cells
-from distinv.files.columns import Wanted
-from distinv.files.detection import open_table
-from distinv.files.table import ReadingOptions, Row
-from distinv.files.writing import as_text, write_rows
+from distinv.files.export.writing import as_text, write_rows
+from distinv.files.parsing import cells
+from distinv.files.reading.table import ReadingOptions, Row
+from distinv.files.suggesting.columns import Wanted
+from distinv.files.suggesting.detection import open_table
 
 WANTED = Wanted(("sku", "quantity"), ("note",), "changes")
 ROWS = [Row(2, {"sku": "85123A", "quantity": "6"}), Row(3, {"sku": "Käse, alt", "quantity": "7"})]

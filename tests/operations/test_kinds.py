@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from distinv import InventoryStore
-from distinv.files.import_history import _IMPORTED
-from distinv.files.import_rows import FILE_KINDS, ImportRow, kind_of
+from distinv.files.booking.import_history import _IMPORTED
+from distinv.files.reading.import_rows import FILE_KINDS, ImportRow, kind_of
 from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Kind, PutItem
 from distinv.inventory.protocol.history import (
     LATE_KINDS,
@@ -21,7 +21,7 @@ MOVEMENTS = {
     "sale": set(SALE_KINDS),
     # See `_wanted` in apply/reversals.py, and database/replay.py.
     "between locations": {Kind.TRANSFER},
-    # See `is_count` in protocol/history.py, apply/timeline.py, and files/import_history.py.
+    # See `is_count` in protocol/history.py, apply/timeline.py, and files/booking/import_history.py.
     "overwriting": {Kind.SET_ON_HAND, Kind.APPLY_COUNT},
     # See apply/allowances.py, apply/timeline.py, and files/reversal_totals.py.
     "cancelling": {Kind.REVERSE, Kind.ALREADY_COUNTED},

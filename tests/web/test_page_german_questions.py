@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from distinv import Answer, Question, files
-from distinv.files.import_rows import FILE_KINDS
+from distinv.files.reading.import_rows import FILE_KINDS
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import macros
 

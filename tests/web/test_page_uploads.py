@@ -15,7 +15,8 @@ from asgi_caller import Caller
 from distinv import LiveStock, new_key
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import OutcomeUnknown
-from distinv.files import import_export, importing
+from distinv.files import import_export
+from distinv.files.booking import importing
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import bodies, make_app
 from distinv.web.page import downloads, upload_store

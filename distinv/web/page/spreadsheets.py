@@ -11,8 +11,8 @@ from starlette.responses import Response
 from distinv._util.times import (
     format_short_time,
 )
-from distinv.files.workbook_loader import EXACT_IN_A_CELL
-from distinv.files.writing import as_text
+from distinv.files.export.writing import as_text
+from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
 from distinv.web.page.language import Language
 from distinv.web.temporary import StoredFile
 

@@ -15,7 +15,7 @@ import anyio.to_thread
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded, InvalidRequest, NotFound
-from distinv.files.undo import undo_import
+from distinv.files.booking.undo import undo_import
 from distinv.model import ImportReport
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile

@@ -11,8 +11,8 @@ from typing import Any
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
-from distinv.files.import_rows import FILE_KINDS
-from distinv.files.order_booking import RECORDS_CANCELLATIONS
+from distinv.files.orders.order_booking import RECORDS_CANCELLATIONS
+from distinv.files.reading.import_rows import FILE_KINDS
 from distinv.model import Answer, Count, Question
 from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit

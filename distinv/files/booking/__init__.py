@@ -1,0 +1,1 @@
+"""Stage 5: send the commands and report the result, or undo them."""

@@ -1,0 +1,1 @@
+"""Stage 4: check the rows against the inventory."""

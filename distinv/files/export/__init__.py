@@ -1,0 +1,1 @@
+"""Export of levels and items."""

@@ -1,0 +1,211 @@
+"""Write tabular files atomically, in a form that stops spreadsheets from reinterpreting text."""
+
+from __future__ import annotations
+
+import csv
+import json
+import os
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from secrets import token_hex
+from typing import Any, Literal, TextIO, TypeAlias
+
+from distinv._util.durable import sync_descriptor
+from distinv.errors import InvalidRequest
+from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
+from distinv.files.reading.words import MONTHS, NO, YES
+
+WrittenFormat: TypeAlias = Literal["csv", "jsonl", "xlsx"]
+
+_SHEET_ROWS_MAX = 1_048_575
+_CELL_CHARS_MAX = 32_767
+"""Maximum length of a spreadsheet cell, in UTF-16 code units."""
+_ESCAPE = r"_x[0-9A-Fa-f]{4}|[\x00-\x08\x0b-\x1f\ufffe\uffff]"
+_MISENCODED = re.compile(rf"_x[0-9A-Fa-f]{{4}}(?:{_ESCAPE})")
+"""Matches text that xlsxwriter escapes incorrectly in a plain cell.
+
+The text consists of an xlsx escape sequence, such as `_x000D_`, that overlaps with the next one.
+Rich text needs a stricter check, because there xlsxwriter corrupts every escape sequence.
+"""
+_SMALL = re.compile(r"0|[1-9]\d{0,8}")
+_MONTHS = frozenset(month[:3] for month in MONTHS)
+_WORD = re.compile(r"[^\W\d_]+")
+
+
+class Numeral(str):
+    """A string that is written to a spreadsheet as a number rather than as text."""
+
+    @property
+    def is_exact(self) -> bool:
+        return int(re.sub("[.,]", "", self)) < EXACT_IN_A_CELL
+
+
+def as_text(text: str) -> str:
+    """Wrap `text` as in `="00417"` if a spreadsheet would otherwise reinterpret it.
+
+    Spreadsheets convert anything that resembles a formula, number, date or boolean.
+    """
+    if not text or _SMALL.fullmatch(text):
+        return text
+    folded = text.casefold()
+    is_odd = folded in YES | NO or (
+        any(char.isdigit() for char in text)
+        and all(word in ("e", "am", "pm") or word[:3] in _MONTHS for word in _WORD.findall(folded))
+    )
+    if is_odd or text[0] in "=+-@'" or text != text.strip():
+        return '="' + text.replace('"', '""') + '"'
+    return text
+
+
+@contextmanager
+def replacing(path: Path) -> Iterator[Path]:
+    """Yield a temporary path, and rename that file to `path` unless the block raises an exception.
+
+    Raises OSError on failure.
+    """
+    if path.exists() and not path.is_file():
+        raise OSError(0, "it is not a regular file")  # Renaming would replace a device or pipe.
+    # The name is unique, so that concurrent writers cannot mix their rows in one file.
+    part = path.with_name(f".distinv-{token_hex(8)}.part")
+    try:
+        yield part
+        with part.open("r+b") as written:
+            sync_descriptor(written.fileno())
+        os.replace(part, path)
+    finally:
+        part.unlink(missing_ok=True)
+
+
+def write_rows(
+    path: Path,
+    format: WrittenFormat,
+    columns: Sequence[str],
+    rows: Iterable[Sequence[Any]],
+    *,
+    separator: str = ",",
+    bom: bool = False,
+) -> int:
+    """Write the rows and return their number. The same rows always produce the same bytes.
+
+    `bom` adds a byte-order mark, which spreadsheets need to recognize UTF-8. Raises OSError if
+    writing fails, or InvalidRequest if the format cannot hold the rows. Use `replacing` to avoid
+    leaving a partial file.
+    """
+    if format == "xlsx":
+        return _write_workbook(path, columns, rows)
+    encoding = "utf-8-sig" if bom else "utf-8"
+    # Only rejected JSON lines can contain lone surrogates. Stored text never does.
+    with path.open("w", encoding=encoding, errors="backslashreplace", newline="") as file:
+        return _write(file, format, columns, rows, separator)
+
+
+def spreadsheet_rows(
+    columns: Sequence[str], rows: Iterable[Sequence[Any]], *, is_csv: bool
+) -> Iterator[list[Any]]:
+    """Convert rows, each starting with its SKU, to cells that a spreadsheet keeps unchanged.
+
+    Raises InvalidRequest for a value that no cell can hold.
+    """
+    for row in rows:
+        cells = [_spreadsheet_cell(value, is_csv=is_csv) for value in row]
+        for column, cell in zip(columns, cells):
+            if isinstance(cell, str) and (problem := _cell_problem(cell, is_csv=is_csv)):
+                raise InvalidRequest(
+                    f"cannot export the {column} of {row[0]!r} for a spreadsheet: {problem}. "
+                    "Export plain csv or jsonl instead."
+                )
+        yield cells
+
+
+def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
+    if isinstance(value, dict):  # ASCII escapes would make the text up to six times as long.
+        return json.dumps(value, sort_keys=True, ensure_ascii=False)
+    if isinstance(value, int) and value >= EXACT_IN_A_CELL:
+        value = str(value)
+    if isinstance(value, Numeral):
+        return as_text(value) if is_csv and not value.is_exact else value
+    return as_text(value) if is_csv and isinstance(value, str) else value
+
+
+def _cell_problem(text: str, *, is_csv: bool) -> str:
+    if len(text.encode("utf-16-le")) > 2 * _CELL_CHARS_MAX:
+        return f"the text exceeds the limit of {_CELL_CHARS_MAX:,} characters per cell"
+    if not is_csv and (_MISENCODED.search(text) or (_is_xml(text) and re.search(_ESCAPE, text))):
+        return "the text contains control characters or _xHHHH_ sequences, which xlsx would alter"
+    return ""
+
+
+def _is_xml(text: str) -> bool:
+    """Return whether `write_string` would mistake the text for rich-text XML."""
+    return text.startswith("<r>") and text.endswith("</r>")
+
+
+def _write(
+    file: TextIO,
+    format: WrittenFormat,
+    columns: Sequence[str],
+    rows: Iterable[Sequence[Any]],
+    separator: str,
+) -> int:
+    count = 0
+    # All text is quoted, because some readers would end a row at a bare carriage return.
+    table = csv.writer(file, delimiter=separator, lineterminator="\n", quoting=csv.QUOTE_NONNUMERIC)
+    if format == "csv":
+        table.writerow(columns)
+    for row in rows:
+        count += 1
+        if format == "csv":
+            table.writerow([_cell(value) for value in row])
+        else:
+            named = {name: value for name, value in zip(columns, row) if value not in (None, "")}
+            file.write(json.dumps(named, ensure_ascii=False) + "\n")
+    return count
+
+
+def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]]) -> int:
+    """Write the rows as an xlsx workbook and return their number."""
+    try:
+        import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
+    except ImportError:
+        raise InvalidRequest(
+            "writing xlsx requires pip install 'distinv[excel]'; install it, or export as csv"
+        ) from None
+    count = 0
+    options = {"constant_memory": True, "use_zip64": True}
+    try:
+        with path.open("wb") as file, xlsxwriter.Workbook(file, options) as book:
+            book.set_properties({"created": EXPORTED_AT})  # This keeps the output reproducible.
+            sheet, text = book.add_worksheet(), book.add_format({"num_format": "@"})
+            sheet.set_column(0, 1, 30)
+            sheet.freeze_panes(1, 0)
+            sheet.write_row(0, 0, columns, book.add_format({"bold": True}))
+            for count, row in enumerate(rows, 1):
+                if count > _SHEET_ROWS_MAX:
+                    raise InvalidRequest(
+                        f"the export exceeds the limit of {_SHEET_ROWS_MAX:,} rows per sheet; "
+                        "export as csv instead"
+                    )
+                for column, value in enumerate(map(_cell, row)):
+                    if value in (None, ""):
+                        continue
+                    if isinstance(value, int | float):
+                        status = sheet.write_number(count, column, value)
+                    elif _is_xml(value):
+                        status = sheet.write_rich_string(count, column, "<", "r", value[2:], text)
+                    else:
+                        status = sheet.write_string(count, column, value, text)
+                    if status:  # xlsxwriter truncates or skips a cell instead of raising.
+                        raise InvalidRequest(
+                            f"the {columns[column]} of {row[0]!r} does not fit in a cell; export "
+                            "as csv instead"
+                        )
+    except xlsxwriter.exceptions.FileCreateError as error:
+        raise error.args[0] from None
+    return count
+
+
+def _cell(value: Any) -> Any:
+    """Encode booleans and dicts as JSON, which is how an import expects them in a cell."""
+    return json.dumps(value, sort_keys=True) if isinstance(value, bool | dict) else value

@@ -1,0 +1,1 @@
+"""The stages that only orders need, because their exports overlap."""

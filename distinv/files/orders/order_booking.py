@@ -1,0 +1,362 @@
+"""Preview and send an import of orders on top of a `Backend`.
+
+Each command is planned from the ledger entries of its order, and its idempotency key is derived
+from those entries. An import can therefore be repeated, resumed or overlapped by another at any
+time: a command whose plan is outdated finds its key used, and the order is planned again.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import groupby
+from typing import Any, cast
+
+from distinv.api import query_builders
+from distinv.api.backend import Backend
+from distinv.api.calls import Call
+from distinv.errors import (
+    AlreadyExists,
+    DistinvError,
+    IdempotencyKeyReused,
+    InsufficientStock,
+    InvalidRequest,
+    NotFound,
+    OutcomeUnknown,
+    PermissionDenied,
+    QuantityExceeded,
+    Rejected,
+    Unavailable,
+    VersionMismatch,
+)
+from distinv.files.booking.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, in_parts
+from distinv.files.orders.order_import import OrderImport, moved_back
+from distinv.files.orders.order_ledger import Booked, OrderLedger, order_key
+from distinv.files.orders.order_plan import Order, Plan, Planner, sale_named
+from distinv.files.reading.import_rows import ImportRow
+from distinv.files.reading.spool import Spool
+from distinv.files.reading.table import Table
+from distinv.inventory.protocol.commands import Reverse, ReverseLines
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.rules import LIMITS, is_text
+from distinv.model import MAIN
+
+_REJECTIONS = (Rejected, NotFound, InvalidRequest, PermissionDenied, VersionMismatch)
+_CANCELLATIONS_MAX = 100
+"""Maximum number of cancelled orders that one command records."""
+RECORDS_CANCELLATIONS = (
+    "cancelled orders get a ledger entry of 0 units, so that an older export does not sell them"
+)
+"""The note of an import that has such entries to write, even if none of its lines is applied."""
+_UNRECORDED = "cancelled orders are not recorded, so an older export would sell them"
+
+
+class OrderBooking:
+    """The caller must close it."""
+
+    def __init__(self, backend: Backend, job: OrderImport, table: Table) -> None:
+        self._backend = backend
+        self._job = job
+        self._ledger = OrderLedger(backend)
+        has_locations, free_prefix = job.first_pass.has_locations, f"{table.digest[:8]}/"
+        self._planner = Planner(self._ledger, table.options, has_locations, free_prefix)
+        self._sales = Spool()
+        """The orders that are simply to be sold."""
+        self._others: list[Order] = []
+        """The other orders that need a command. They go first, since they can add to the stock."""
+        self._early: set[str] = set()
+        """The orders that a return names. They are among the others, even if they are spooled."""
+        self._cancelled: list[Order] = []
+        """The cancelled orders that the ledger lacks. An older export would sell them."""
+
+    def close(self) -> None:
+        self._sales.close()
+
+    # --- planning -------------------------------------------------------------------------------
+
+    async def prepare(self) -> None:
+        """Compare the file with the ledger, and preview the changes. This sends no commands."""
+        backend, job = self._backend, self._job
+        references = await backend.run_blocking(partial(job.references, self._planner.prefix))
+        await self._ledger.load(references)
+        await self._ledger.load_reservations(references)
+        await backend.run_blocking(self._sort_orders)
+        for order in self._others if backend.is_partitioned else ():
+            await self._refresh(order)
+        if not backend.is_partitioned:
+            await self._ledger.load_reversals(await backend.run_blocking(self._reversed_sales))
+        plans = in_parts(self._plans(), lambda each: len(each[1].sale) + len(each[1].back))
+        while part := await backend.run_blocking(partial(next, plans, None)):
+            rows = [row for _, plan in part for row in (*plan.sale, *moved_back(plan))]
+            await job.preview.load(backend, job.preview.unknown(rows))
+            await backend.run_blocking(partial(_simulate, job, part))
+        self._cancelled = [
+            order
+            for order in self._cancelled
+            if job.tally.rejected.keys().isdisjoint(order.lines)
+            and is_text(order.reference, LIMITS.reference_chars, 1)
+        ]
+        if self._cancelled and backend.claims is not None and not backend.claims.may("count"):
+            job.first_pass.notes[f"{_UNRECORDED}: {backend.claims.lacks('count')}"] = None
+            self._cancelled = []
+        elif self._cancelled:
+            job.first_pass.notes[RECORDS_CANCELLATIONS] = None
+
+    def _sort_orders(self) -> None:
+        job, planner, ledger = self._job, self._planner, self._ledger
+        totals: dict[str, Counter[str]] = {}
+        for order in job.orders():
+            for line in planner.fill_in(order) if order.emptied else ():
+                job.tally.ignored.pop(line, None)
+            name = order.reference
+            if order.is_cancelled and not (ledger.booked(name).sales or ledger.is_cancelled(name)):
+                self._cancelled.append(order)
+            if not order.rows:
+                continue
+            if order.rows.keys() != {"sold"}:
+                totals[order.reference] = order.returned_in_total
+            if planner.is_new_sale(order):
+                plan = Plan(order.rows["sold"])
+            elif planner.is_replay(order):
+                plan = Plan()
+            elif "return" in order.rows:  # The plan may depend on a sale in a later line.
+                self._others.append(order)
+                continue
+            else:
+                plan = planner.plan(order, {})
+            if plan.back or (plan.question and self._backend.is_partitioned):
+                self._others.append(order)
+            elif plan.is_settled:
+                job.settle(order, plan)
+            elif self._ledger.has(order.reference) or order.rows.keys() != {"sold"}:
+                self._others.append(order)
+            elif job.accepts(order, plan):
+                for row in plan.sale:
+                    self._sales.add(row, 0)
+        self._drop_included_returns(totals)
+        # A return follows its sale, and precedes the sales that may need its goods.
+        named = {name for order in self._others for name in order.sales_named(planner.prefix)}
+        self._early = named
+        self._others += [at for at in self._spooled() if at.reference in named] if named else []
+        self._others.sort(key=lambda at: ("sold" in at.rows, at.reference not in named))
+        self._others = list(_after_their_sales(self._others, planner.prefix))
+
+    def _drop_included_returns(self, totals: dict[str, Counter[str]]) -> None:
+        """Ignore the separate returns whose units their order also reports as back."""
+        returns: dict[tuple[str, str], list[tuple[Order, ImportRow]]] = {}
+        for order in self._others:
+            for row in order.of("return"):
+                if (sale := sale_named(order.reference, row.sale, self._planner.prefix)) in totals:
+                    returns.setdefault((sale, row.sku), []).append((order, row))
+        for (sale, sku), rows in returns.items():
+            for order, row in (
+                rows if sum([at.quantity for _, at in rows]) <= totals[sale][sku] else ()
+            ):
+                order.drop({row})
+                if row.line not in order.lines:
+                    self._job.tally.ignore(row.line, "of returns that their order also reports")
+        self._others = [order for order in self._others if order.rows]
+
+    def _reversed_sales(self) -> set[tuple[int, str]]:
+        """Return the seq and SKU of the sales that may have come back under other references."""
+        orders = [order for order in self._others if order.returned_in_total]
+        back = [each for order in orders for each in self._planner.plan(order, {}).back]
+        return {(each.seq, each.key[0]) for each in back if each.seq}
+
+    async def _refresh(self, order: Order) -> None:
+        """Read the latest entries of an order, and of the sales that it returns."""
+        if self._backend.is_partitioned:
+            # This completes a sale that has reached only some of its partitions.
+            with suppress(OutcomeUnknown):
+                await self._backend.resolve(order_key(order.reference), None)
+        await self._ledger.refresh([order.reference, *order.sales_named(self._planner.prefix)])
+
+    def _spooled(self) -> Iterator[Order]:
+        for reference, rows in groupby(self._sales, lambda row: row.about.reference):
+            yield Order(reference, {"sold": list(rows)})
+
+    def _plain_sales(self) -> Iterator[Order]:
+        rejected = self._job.tally.rejected
+        for order in self._spooled():
+            if order.reference not in self._early and order.rows["sold"][0].line not in rejected:
+                yield order
+
+    def _plans(self) -> Iterator[tuple[Order, Plan]]:
+        states: dict[str, Booked] = {}
+        orders, self._others = self._others, []
+        for order in orders:
+            plan = self._planner.plan(order, states)
+            if plan.is_settled:
+                self._job.settle(order, plan)
+            elif self._job.accepts(order, plan):
+                self._others.append(order)
+                yield order, plan
+        for order in self._plain_sales():
+            yield order, Plan(order.rows["sold"])
+
+    # --- sending --------------------------------------------------------------------------------
+
+    async def send(self, show: Callable[[int, int], object], *, skip: bool) -> None:
+        backend, job = self._backend, self._job
+        for order in self._others:
+            if job.tally.rejected and not skip:
+                return
+            if order.lines[0] not in job.tally.rejected:
+                await self._book(order)
+                show(job.tally.settled, job.first_pass.lines)
+        in_flight: deque[tuple[Order, Call[Accepted], Any]] = deque()
+        parts = in_parts(self._plain_sales(), lambda order: len(order.rows["sold"]))
+        ready: deque[Order] = deque()
+        while ready or (ready := deque(await backend.run_blocking(partial(next, parts, ())))):
+            if len(in_flight) == IN_FLIGHT_MAX:
+                await self._complete(*in_flight.popleft())
+                show(job.tally.settled, job.first_pass.lines)
+            if job.tally.rejected and not skip:
+                break
+            order = ready.popleft()
+            call = job.sale(order.rows["sold"], order_key(order.reference))
+            in_flight.append((order, call, await backend.begin(call, None)))
+        while in_flight:
+            await self._complete(*in_flight.popleft())
+            show(job.tally.settled, job.first_pass.lines)
+        if self._cancelled and (skip or not job.tally.rejected):
+            try:
+                await self._record_cancellations()
+            except _REJECTIONS as error:
+                del job.first_pass.notes[RECORDS_CANCELLATIONS]
+                job.first_pass.notes[f"{_UNRECORDED}: {error}"] = None
+
+    async def _record_cancellations(self) -> None:
+        """Use levels that exist, because a new one would show up as sold out in every listing."""
+        backend, job = self._backend, self._job
+        first = await backend.query(query_builders.list_levels(limit=1))
+        items, _ = await backend.query(query_builders.item_rows("", None, 1))
+        spare = [(at.sku, at.location) for at in first] or [(at.sku, MAIN) for at in items]
+        if not spare:
+            raise NotFound("the inventory has no items")
+        for start in range(0, len(self._cancelled), _CANCELLATIONS_MAX):
+            orders = self._cancelled[start : start + _CANCELLATIONS_MAX]
+            keys = {order.reference: job.level_of(order) or spare[0] for order in orders}
+            rows = await backend.query(query_builders.level_rows(sorted({*keys.values()})))
+            used = {(at.sku, at.location) for at in rows if at.version}
+            call = job.cancelling(
+                {name: at if at in used else spare[0] for name, at in keys.items()}
+            )
+            job.note_seq((await self._outcome(call, await backend.begin(call, None))).seq)
+
+    async def _complete(self, order: Order, call: Call[Accepted], begun: Any) -> None:
+        """Wait for the sale of an order that the ledger did not have."""
+        try:
+            outcome = await self._outcome(call, begun)
+        except IdempotencyKeyReused:
+            await self._book(order)
+        except _REJECTIONS as error:
+            await self._reject(order, Plan(order.rows["sold"]), error)
+        else:
+            order.applied.update(() if outcome.replayed else order.lines)
+            self._job.settle(order, Plan(), outcome.seq)
+
+    async def _book(self, order: Order) -> None:
+        """Plan an order from its latest entries and send the next command, until none is needed."""
+        job, ledger, seq = self._job, self._ledger, 0
+        for _ in range(2 * ATTEMPTS_MAX):
+            await self._refresh(order)
+            plan, key = self._planner.plan(order, {}), ledger.next_key(order.reference)
+            if plan.is_settled:
+                return job.settle(order, plan, seq)
+            if not job.accepts(order, plan):
+                return None
+            try:
+                if plan.sale:
+                    call, rows = job.sale(plan.sale, key), order.of("sold")
+                else:
+                    call = job.taking_back(order, self._feasible(order, plan), key)
+                    rows = _causes(order, plan)
+                outcome = await self._outcome(call, await self._backend.begin(call, None))
+            except IdempotencyKeyReused:
+                continue
+            except (AlreadyExists, QuantityExceeded) as error:
+                reversal = call.operations[error.operation]
+                assert isinstance(reversal, Reverse | ReverseLines)
+                short = error.shortages if isinstance(error, QuantityExceeded) else ()
+                left = {(each.sku, each.location): each.available for each in short}
+                ledger.note_exhausted(reversal.seq, left or None)
+            except _REJECTIONS as error:
+                is_unsupported = type(error) in (InvalidRequest, VersionMismatch) and not error.seq
+                if is_unsupported and not plan.sale and not self._backend.is_partitioned:
+                    text = "the servers cannot take back a part of a sale before release 0.3"
+                    return await self._reject(order, plan, type(error)(f"{text}: {error}"))
+                return await self._reject(order, plan, error)
+            else:
+                seq = outcome.seq
+                order.applied.update([row.line for row in rows if not outcome.replayed])
+        changing = InvalidRequest("this order keeps changing in the ledger; import it again")
+        return await self._reject(order, Plan(), changing)
+
+    def _feasible(self, order: Order, plan: Plan) -> Plan:
+        """Return the plan, with the goods received where their sale is not to be reversed.
+
+        Partitions cannot reverse. And an undo never reverses a command that reverses the import's
+        own sale, so such a command must do nothing else, not even move goods to another location.
+        """
+        names = [order.reference, *order.sales_named(self._planner.prefix)]
+        own = self._ledger.sales_of(self._job.import_id, names)
+        if all(each.seq in own and each.location == each.key[1] for each in plan.back):
+            own = set()
+        back = [
+            each._replace(seq=None) if self._backend.is_partitioned or each.seq in own else each
+            for each in plan.back
+        ]
+        return Plan(back=back)
+
+    async def _outcome(self, call: Call[Accepted], begun: Any) -> Accepted:
+        """Wait for a command, and send it again while its outcome is unknown."""
+        for _ in range(ATTEMPTS_MAX - 1):
+            with suppress(Unavailable, OutcomeUnknown):  # The idempotency key makes a retry safe.
+                return cast(Accepted, await self._backend.end(begun))
+            begun = await self._backend.begin(call, None)
+        try:
+            return cast(Accepted, await self._backend.end(begun))
+        except OutcomeUnknown as error:
+            if isinstance(error.__cause__, VersionMismatch):  # No retry could settle this key.
+                raise error.__cause__ from None
+            raise
+
+    async def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
+        job, rows = self._job, plan.sale
+        if isinstance(error, InsufficientStock):
+            job.reject_shortages(rows, error.shortages)
+        elif isinstance(error, NotFound) and rows:
+            skus, locations = {row.sku for row in rows}, {row.location for row in rows}
+            query = query_builders.unknown(sorted(skus), sorted(locations))
+            job.reject_unknown(await self._backend.query(query), rows)
+        if job.tally.rejected.keys().isdisjoint(order.lines):
+            for line in order.lines:
+                job.tally.reject(line, error.code, str(error))
+        job.reject_order(order)
+
+
+def _simulate(job: OrderImport, plans: Iterable[tuple[Order, Plan]]) -> None:
+    for order, plan in plans:
+        job.simulate_plan(order, plan)
+
+
+def _causes(order: Order, plan: Plan) -> list[ImportRow]:
+    """Return the rows because of which a plan takes goods back."""
+    if any(each.cause == "amended" for each in plan.back):
+        return order.of(*order.rows)
+    skus = {each.key[0] for each in plan.back}
+    return [row for row in order.of("cancelled", "returned", "return") if row.sku in skus]
+
+
+def _after_their_sales(orders: Sequence[Order], prefix: str) -> Iterator[Order]:
+    """Yield the orders in their sequence, but each return right after the last sale it names."""
+    position = {order.reference: at for at, order in enumerate(orders)}
+
+    def place(at: int) -> tuple[int, bool]:
+        last = max([position.get(name, -1) for name in orders[at].sales_named(prefix)], default=-1)
+        return max(at, last), last > at
+
+    return (orders[at] for at in sorted(range(len(orders)), key=place))

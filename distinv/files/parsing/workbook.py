@@ -1,0 +1,121 @@
+"""Read the sheets of a workbook as rows, using `workbook_loader` in a child process."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from importlib.util import find_spec
+from io import BytesIO
+from pathlib import Path
+from typing import IO
+
+from distinv.errors import ConfigError, InvalidRequest, StorageError
+from distinv.files.parsing import workbook_loader as loader
+from distinv.files.parsing.cells import CellRow, Rows
+from distinv.files.questions import answer, asking
+from distinv.model import Question
+
+
+def sheets(path: Path, wanted: str | None) -> dict[str, Rows]:
+    """Return the visible sheets by name, or only the `wanted` sheet.
+
+    Raises InvalidRequest for an unreadable workbook, ConfigError if the `excel` extra is missing,
+    and StorageError for an I/O error.
+    """
+    if find_spec("python_calamine") is None:
+        raise ConfigError(
+            f"{str(path)!r} is a spreadsheet; install support for it with pip install "
+            "'distinv[excel]', or save it as CSV UTF-8"
+        )
+    python = _interpreter()
+    chunks: dict[str, list[bytes]] = {}
+    name, is_export = "", False
+    try:
+        with path.open("rb") as file:
+            for kind, value in (
+                _load_in_child(python, file, wanted)
+                if python
+                else loader.load_untrusted(file, wanted)
+            ):
+                if kind == "export":
+                    is_export = True
+                elif kind == "sheet":
+                    name, chunks[value] = value, []
+                elif kind == "rows":
+                    chunks[name].append(value)
+                elif kind == "choose":
+                    cause, names = value
+                    ways = [answer(f"read sheet {each!r:.60}", sheet=each) for each in names]
+                    raise asking(Question("sheet", "", f"the spreadsheet {cause}", tuple(ways)))
+                elif kind == "error":
+                    what = f"sheet {name!r:.60} of" if name else "the spreadsheet"
+                    raise InvalidRequest(f"cannot read {what} {str(path)!r}: {value}.")
+    except OSError as error:
+        raise StorageError(f"cannot load {str(path)!r}: {error}") from None
+    return {name: partial(_rows, each, is_export) for name, each in chunks.items()}
+
+
+def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) -> Iterator[CellRow]:
+    note = ""
+    for chunk in chunks:
+        for line, cells, is_marked, is_hidden in pickle.loads(chunk):
+            if line <= heading:
+                continue
+            if is_hidden and not note:
+                note = f"rows that are hidden or filtered out were read too (see line {line})"
+            yield CellRow(line, cells, "", is_export, is_marked, note if is_hidden else "")
+
+
+def _interpreter() -> str | None:
+    """Return the path of a Python interpreter, or None if none is found.
+
+    Under uWSGI or in a frozen application, `sys.executable` is not an interpreter.
+    """
+    if getattr(sys, "frozen", False) or "__compiled__" in globals():  # Nuitka sets only this.
+        return None
+    if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):
+        return sys.executable
+    installed = Path(sys.exec_prefix, "bin", "python{}.{}".format(*sys.version_info))
+    return str(installed) if installed.is_file() else None
+
+
+def _load_in_child(python: str, file: IO[bytes], wanted: str | None) -> Iterator[loader.Record]:
+    """Run the loader in a child process and yield its records.
+
+    Raises OSError if it cannot start.
+    """
+    # -S starts faster, and keeps `sitecustomize` from writing to the output.
+    paths = [*map(str, sys.path), str(Path(__file__).parents[3])]
+    sheet = None if wanted is None else str(wanted)[:1_000]
+    program = (
+        f"import sys; sys.path[:] = {paths!a}; from {loader.__name__} import main; main({sheet!a})"
+    )
+    # The child limits its own CPU time. This timeout covers platforms where it cannot.
+    timeout = 10 * loader.cpu_seconds(loader.unpacked_bytes_max(os.fstat(file.fileno()).st_size))
+    try:
+        child = subprocess.run(
+            [python, "-S", "-c", program], stdin=file, capture_output=True, timeout=timeout
+        )
+    except subprocess.TimeoutExpired:
+        yield "error", loader.TOO_LARGE
+        return
+    output = BytesIO(child.stdout)
+    with suppress(EOFError, pickle.UnpicklingError):
+        while (record := pickle.load(output))[0] != "end":
+            yield record
+        return
+    out_of_time = sys.platform != "win32" and child.returncode == -signal.SIGXCPU
+    if out_of_time or b"memory allocation" in child.stderr:
+        yield "error", loader.TOO_LARGE
+    else:
+        detail = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        yield (
+            "error",
+            f"the workbook reader exited with status {child.returncode} {detail:.200}".strip(),
+        )

@@ -1,0 +1,1 @@
+"""Stage 3: turn cells into rows of named values."""

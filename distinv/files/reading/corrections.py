@@ -1,0 +1,229 @@
+"""Apply the columns that modify a row, such as its direction, and the quirks of shop systems."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Mapping
+from typing import Any
+
+from distinv.errors import InvalidRequest
+from distinv.files.questions import answer
+from distinv.files.reading.cell_formats import is_blank, is_total
+from distinv.files.reading.words import INWARD, NO, OUTWARD, YES
+from distinv.files.suggesting.columns import Wanted, ignore
+from distinv.files.suggesting.headings import heading_of
+from distinv.files.suggesting.systems import System
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.model import Question
+
+INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
+"""Length to which a value is truncated when it is copied from an earlier row.
+
+Truncating saves time. This length exceeds that of any valid value, so an overlong value still fails
+validation.
+"""
+MODIFIERS = ("direction", "tracked", "untracked", "pack_size", "subtract")
+UNTRACKED = "whose stock is not tracked"
+EMPTY = "(empty)"
+"""The word with which the option `statuses` refers to an empty cell."""
+_WORDS_MAX = 50
+"""Maximum number of unknown words to ask about."""
+
+_IN_BRACKETS = re.compile(r"\[([^\]]+)\]\s*(.*)", re.DOTALL)
+_WHOLE = re.compile(r"([+-]?[0-9]{1,18})(?:[.,](?:0{1,2}|0{4,9}))?")
+_NEGATIVE = re.compile(r"\s*[-−(].*|.*\d\s*[-−]\s*")
+_FLAGS = dict.fromkeys((*YES, "y", "j", "x", "sim", "tak"), True) | dict.fromkeys(
+    (*NO, "n", "nee", "não", "nie", "nej"), False
+)
+
+
+def flag_of(value: object) -> bool | None:
+    """Return the meaning of a yes or a no, or None for any other value."""
+    return _FLAGS.get(str(value).strip().casefold())
+
+
+def direction_of(value: object) -> str | None:
+    """Return `in` or `out` for a known direction, or else None."""
+    text = str(value).strip()
+    word = {"1": "+", "+1": "+", "-1": "-"}.get(text) or heading_of(text) or text
+    return "in" if word in INWARD else "out" if word in OUTWARD else None
+
+
+def is_negative(value: object) -> bool:
+    return _NEGATIVE.fullmatch(str(value)[:100]) is not None and not is_blank(value)
+
+
+def whole_of(value: object) -> int | None:
+    """Return the value of a cell that holds an unambiguous whole number, or else None."""
+    found = _WHOLE.fullmatch(str(value).strip())
+    return None if found is None else int(found[1])
+
+
+class Corrections:
+    """Corrects the rows of one reading of a file, in order."""
+
+    def __init__(self, wanted: Wanted, statuses: Mapping[str, str] | None) -> None:
+        self._amount, self._subject = wanted.amount, wanted.subject
+        self._given = {word.strip().casefold(): each for word, each in (statuses or {}).items()}
+        self._unknown: dict[tuple[str, str], None] = {}
+        """The unknown words, each with the name of its column."""
+        self._filled: set[str] = set()
+        """Names of the columns that have a word in some row."""
+        self._has_signs = False
+        self._has_negated = False
+        self._name = ""
+        self._order_locations: dict[str, Any] = {}
+
+    # --- shop systems ---------------------------------------------------------------------------
+
+    def for_system(self, values: dict[str, Any], system: System) -> str:
+        """Normalize the values that a shop system exported.
+
+        Return the reason why the row is ignored, or an empty string. Raises InvalidRequest.
+        """
+        code = str(values.get("sku", ""))
+        if system.code_in == "brackets" and (found := _IN_BRACKETS.fullmatch(code)):
+            values["sku"], values["name"] = found[1].strip(), found[2].strip()
+        elif system.code_in == "bar" and "|" in code:
+            values["sku"], values["name"] = [part.strip() for part in code.split("|")[:2]]
+        if "sku" in values and self._name:  # Only the first variant has the product's name.
+            values.setdefault("name", self._name)
+        self._name = str(values.get("name", self._name))[:INHERITED_CHARS]
+        stock = values.get("on_hand")
+        if system.no_quantity and type(stock) is str and heading_of(stock) in system.no_quantity:
+            del values["on_hand"]
+        if system.subject == "orders" and "reference" in values:
+            self._locate_order(values)
+        if "type" in values:
+            types = [heading_of(each) for each in str(values.pop("type")).split(",", 9)]
+            stockless = (*system.stockless, *(system.parents if is_blank(stock) else ()))
+            if any(each in stockless for each in types):
+                return "for products without stock of their own"
+        if values.pop("translation", "") and is_blank(stock):
+            return "with only a translation of another line"
+        return ""
+
+    def _locate_order(self, values: dict[str, Any]) -> None:
+        """Copy the location from the first line of an order, which may be the only one with it."""
+        location = values.get("location")
+        first = self._order_locations.setdefault(str(values["reference"]), location)
+        if first is not None:
+            values.setdefault("location", first)
+        elif location is not None:
+            raise InvalidRequest(
+                "the first line of this order has no location; enter it in every line"
+            )
+
+    # --- columns that modify the quantity -------------------------------------------------------
+
+    def modify(self, values: dict[str, Any], system: System | None) -> str:
+        """Apply and remove the values of the `MODIFIERS`.
+
+        Return the reason why the row is ignored, or an empty string. Raises InvalidRequest.
+        """
+        found = {name: values.pop(name) for name in MODIFIERS if name in values}
+        quantity = values.get(self._amount)
+        for name in ("tracked", "untracked"):
+            if name in found and not self._is_tracked(name, found[name], quantity, system):
+                return UNTRACKED
+        if not is_blank(found.get("subtract")):
+            rest = 0 if is_blank(quantity) else _whole(quantity, "the quantity")
+            quantity = values[self._amount] = rest - abs(_whole(found["subtract"], "the deduction"))
+        if is_blank(quantity):
+            return ""
+        if not is_blank(found.get("pack_size")):
+            size = _whole(found["pack_size"], "the pack size")
+            if size < 1:
+                raise InvalidRequest(f"the pack size must be at least 1, not {size}")
+            quantity = values[self._amount] = _whole(quantity, "the number of packs") * size
+        if "direction" in found and "sku" in values and whole_of(quantity) != 0:
+            return self._direct(values, found["direction"])
+        return ""
+
+    def fill_in(self, values: dict[str, Any]) -> bool:
+        """Treat a missing JSON key like an empty cell. Return whether this added a modifier."""
+        name = "direction" if self._subject == "changes" else "tracked"
+        if name in values or (name == "tracked" and values.get("on_hand") not in (0, "0")):
+            return False
+        if EMPTY not in self._given:
+            self._unknown[name, EMPTY] = None
+            return False
+        values[name] = "" if name == "direction" else []
+        return True
+
+    def _direct(self, values: dict[str, Any], word: object) -> str:
+        """Give the quantity the sign of its direction. A negative quantity stays negative."""
+        if word == "" and is_total(str(values["sku"])):
+            return "with a total"
+        self._filled.update(["direction"] if str(word).strip() else [])
+        direction = self._meaning("direction", word, direction_of(word))
+        if is_negative(values[self._amount]):
+            self._has_signs = True
+        elif direction == "out":
+            values[self._amount], self._has_negated = _negated(values[self._amount]), True
+        return "whose direction is skipped" if direction == "skip" else ""
+
+    def _is_tracked(self, name: str, cells: list[Any], amount: Any, system: System | None) -> bool:
+        if name == "tracked" and system is not None and system.untracked:
+            return any(heading_of(cell) not in system.untracked for cell in cells)
+        filled = [cell for cell in cells if not is_blank(cell)]
+        self._filled.update([name] if filled else [])
+        if not filled:
+            # An empty cell may mean "no", but that matters only if the 0 is a placeholder.
+            is_open = name == "tracked" and system is None and whole_of(amount) == 0
+            return not is_open or self._meaning(name, "", None) != "skip"
+        meanings = {name == "tracked": "in", name != "tracked": "skip", None: None}
+        return any(self._meaning(name, cell, meanings[flag_of(cell)]) != "skip" for cell in filled)
+
+    def _meaning(self, column: str, cell: object, known: str | None) -> str | None:
+        """Return `in`, `out` or `skip` for a word, or record it as unknown and return None."""
+        word = str(cell).strip()[:100] or EMPTY
+        given = self._given.get(word.casefold(), known)
+        if given is None and len(self._unknown) < _WORDS_MAX:
+            self._unknown[column, word] = None
+        return {"sold": "out", "return": "in", "cancel": "skip"}.get(given or "", given)
+
+    def questions(self, labels: Mapping[str, str], mapped: Container[str]) -> list[Question]:
+        """Ask about the unknown words.
+
+        `labels` holds the heading of each column, and `mapped` the columns that the user chose.
+        """
+        questions = []
+        if self._has_signs and "direction" in self._filled and "direction" not in mapped:
+            # The signs already give the direction, so the words matter only if they disagree.
+            self._filled.remove("direction")
+            if self._has_negated:
+                label = labels["direction"]
+                text = (
+                    f"some quantities are negative, but column {label!r:.60} marks positive ones "
+                    "as outgoing"
+                )
+                way = answer("subtract those too", columns={label: "direction"})
+                questions.append(Question("column", label, text, (way, ignore(label))))
+        for column, word in sorted(self._unknown):
+            if column not in self._filled:
+                continue
+            if column == "direction":
+                doubt = "adds to the stock or takes from it"
+                ways = {"in": "add these lines", "out": "subtract them", "skip": "skip them"}
+            else:
+                doubt = "means that the item's stock is tracked"
+                ways = {"in": "import these lines", "skip": "skip them"}
+            text = f"cannot tell whether {word!r:.60} in column {labels[column]!r:.60} {doubt}"
+            answers = [answer(label, statuses={word: each}) for each, label in ways.items()]
+            questions.append(Question("status", word, text, (*answers, ignore(labels[column]))))
+        return questions
+
+
+def _whole(value: object, what: str) -> int:
+    number = whole_of(value)
+    if number is None:
+        raise InvalidRequest(f"{what} must be a whole number, not {value!r:.60}")
+    return number
+
+
+def _negated(quantity: Any) -> Any:
+    """Return a cell with the opposite sign. An invalid cell stays invalid."""
+    if type(quantity) is str:
+        return f"-{quantity.strip().removeprefix('+')}"
+    return -quantity if type(quantity) in (int, float) else quantity

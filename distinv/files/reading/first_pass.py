@@ -1,0 +1,228 @@
+"""First pass of an import: parse the rows and run the checks that need no inventory data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import asdict, replace
+
+from distinv.errors import AnswerNeeded, InvalidQuantity, InvalidRequest
+from distinv.files.booking.tally import Tally
+from distinv.files.checking.item_details import ItemDetails
+from distinv.files.checking.preview import Key, key_of
+from distinv.files.questions import asking
+from distinv.files.reading.cell_formats import is_total, total_of
+from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
+from distinv.files.reading.spool import Spool
+from distinv.files.reading.table import Row, Table
+from distinv.files.reading.words import FRACTIONAL_UNITS, PIECES
+from distinv.model import MAIN, Question
+
+PAUSE_ROWS = 5_000
+"""Number of lines to read before pausing to report progress and let other tasks run."""
+
+
+class FirstPass:
+    """Stores the valid rows in the spool, and records rejected and ignored lines in the tally."""
+
+    def __init__(self, table: Table, kind: FileKind, tally: Tally, spool: Spool) -> None:
+        self.table = table
+        self.lines = 0
+        self.named: dict[str, dict[str, int]] = {}
+        """The first line that mentions each level, by location and SKU."""
+        self.notes: dict[str, None] = {}
+        self.kind = kind
+        self.tally = tally
+        self._spool = spool
+        self._has_signs = False
+        """Whether the file may contain a negative quantity."""
+        self._last_active_line = 0
+        """Number of the most recent line that was neither rejected nor ignored."""
+        self._adds_up = kind.name == "set" and (table.has_scans or table.columns.has_lots)
+        self._levels: dict[Key, list[ImportRow]] = {}
+        """The rows that are to be added up."""
+        self._repeats: dict[str, list[ImportRow]] = {}
+        """The further lines of each item that an `items` file lists more than once."""
+        self._invalid: list[tuple[Key, int]] = []
+        """The level and number of each invalid line that would have been merged with others."""
+        self._times: dict[Key, int | None] = {}
+        """The `occurred_at` of each level whose lines are added up."""
+        self._unreadable: list[Question] = []
+        """The error of the first line that cannot be read, if there is one."""
+        self.details = ItemDetails(table, tally, only_new=kind.name != "items")
+        self.skus: Mapping[str, str] = {}
+        """The SKU that stands in for each of some codes in the file."""
+        self._skips_no_code = table.columns.system is not None
+        """Whether to ignore lines without a SKU, such as shipping charges or product images."""
+
+    def run(self) -> Iterator[None]:
+        """Read the file, yielding periodically.
+
+        Raises InvalidRequest if the file is not a table.
+        """
+        table = self.table
+        last = 0
+        for row in self._rows():
+            if row.line != last:
+                self.lines += 1
+                last = row.line
+                if self.lines % PAUSE_ROWS == 0:
+                    yield
+            if self.skus and (sku := self.skus.get(str(row.values.get("sku", "")))):
+                row.values["sku"] = sku
+            self._take(row)
+        for rows in self._levels.values():
+            self._add_up(rows)
+        self._levels.clear()
+        self._merge_repeated_items()
+        self._spool.flush()
+        self._link_invalid_lines()
+        if self.kind.name == "adjust" and not self._has_signs and not table.is_plain:
+            self.notes["all quantities are positive, so the import only adds stock"] = None
+
+    def _link_invalid_lines(self) -> None:
+        """Keep a sum from being booked without its invalid lines."""
+        for (sku, location), line in self._invalid if self._adds_up else ():
+            if first := self.named.get(location or MAIN, {}).get(sku):
+                self.tally.merge(first, line)
+        invalid = dict(self._invalid)
+        for row in self._spool if invalid and self.kind.count else ():
+            if wrong := invalid.get(key_of(row)) or invalid.get((row.sku, "")):
+                self.tally.merge(row.line, wrong)
+
+    def _rows(self) -> Iterator[Row]:
+        try:
+            yield from self.table.rows()
+        except AnswerNeeded as error:
+            # There will be no report, so the error must also show what the lines have revealed.
+            if self.table.is_json and error.questions[0].kind == "missing_column":
+                raise  # Every object was rejected for that reason.
+            questions = *error.questions, *self.tally.questions.values(), *self._unreadable
+            raise asking(*questions) from None
+
+    def _take(self, row: Row) -> None:
+        if (each := self._read_row(row)) is None:
+            return
+        self.details.note(row, each)
+        if not self._adds_up:
+            self._add(each, 0)
+            return
+        rows = self._levels.setdefault(key_of(each), [])
+        if rows:
+            self.tally.merge(rows[0].line, each.line)
+            self.notes["lines with the same SKU and location were added up"] = None
+        if rows and not (each.written or rows[-1].written) and each.unit == rows[-1].unit:
+            rows[-1] = replace(rows[-1], quantity=rows[-1].quantity + each.quantity)
+        else:
+            rows.append(each)
+
+    def _read_row(self, row: Row) -> ImportRow | None:
+        try:
+            parsed = self._parse(row)
+        except NothingToDo as nothing:
+            if row.line != self._last_active_line:
+                self.tally.ignore(row.line, str(nothing))
+        except InvalidRequest as error:
+            self._reject(row, error)
+        else:
+            # The line may have been ignored because another of its quantities is blank.
+            self.tally.ignored.pop(row.line, None)
+            self._last_active_line = row.line
+            return parsed
+        return None
+
+    def _parse(self, row: Row) -> ImportRow:
+        if row.problem:
+            raise InvalidRequest(row.problem)
+        if row.skip:
+            raise NothingToDo(row.skip)
+        if self._skips_no_code and "sku" not in row.values:
+            raise NothingToDo("without a SKU")
+        if self.kind.name == "set" and "occurred_at" in row.values:
+            if row.values.get("reason") == "count":
+                self.notes["the reported changes leave out counts that have an occurred_at"] = None
+            else:
+                self.notes["occurred_at was ignored in lines whose reason is not 'count'"] = None
+                del row.values["occurred_at"]
+        each = self.kind.read(row)
+        if self._adds_up or self.kind.count:
+            at = each.about.occurred_at_us
+            if self._times.setdefault(key_of(each), at) != at:
+                raise InvalidRequest(
+                    f"{each.sku!r} already appears with another occurred_at; give its lines the "
+                    "same time to add them up, or keep only the latest count"
+                )
+        if each.written:
+            self.table.number_format.note(each.written)
+        else:
+            self.kind.check(each.quantity)
+        return each
+
+    def _reject(self, row: Row, error: InvalidRequest) -> None:
+        self.tally.reject_for(row.line, error)
+        if self._adds_up or self.kind.count:
+            location = str(row.values.get("location", ""))
+            self._invalid.append(((str(row.values.get("sku", "")), location), row.line))
+        if not self._unreadable and not isinstance(error, AnswerNeeded):
+            self._unreadable.append(Question("line", "", f"line {row.line}: {error}"))
+
+    def _add_up(self, rows: Sequence[ImportRow]) -> None:
+        """Merge several lines for one level, such as repeated scans or lots, into one row."""
+        try:
+            row = self._sum_of(rows) if len(rows) > 1 else rows[0]
+            if not row.written:
+                self.kind.check(row.quantity)
+        except InvalidRequest as error:
+            self.tally.reject_for(rows[0].line, error)
+        else:
+            self._add(row, 0)
+
+    def _sum_of(self, rows: Sequence[ImportRow]) -> ImportRow:
+        parts = [self.table.number_format.read(row.written or str(row.quantity)) for row in rows]
+        stated = {part.unit or row.unit for part, row in zip(parts, rows, strict=True)}
+        if len({"" if unit.casefold() in PIECES else unit.casefold() for unit in stated}) > 1:
+            units = " and ".join(map(repr, sorted(stated)))
+            raise InvalidQuantity(
+                f"cannot add up quantities in different units ({units:.60}); use the same unit in "
+                "every line for this item"
+            )
+        return replace(rows[0], written=total_of(parts), unit=max(stated))
+
+    def _add(self, row: ImportRow, part: int) -> None:
+        if row.quantity < 0 or row.written:
+            self._has_signs = True
+        first = self.named.setdefault(row.location, {}).setdefault(row.sku, row.line)
+        item = row.item
+        if item and item.scale is None and (item.unit or "").casefold() in FRACTIONAL_UNITS:
+            self.notes[
+                f"items measured in {item.unit} allow only whole numbers; add a 'scale' column "
+                "to allow decimals"
+            ] = None
+        if first == row.line or not self.kind.unique_rows or is_total(row.sku):
+            self._spool.add(row, part)
+        elif item is not None:
+            self._repeats.setdefault(row.sku, []).append(row)
+        else:
+            self._reject_repeat(row.line, f"{row.sku!r} already appears in line {first}")
+            self._reject_repeat(first, f"{row.sku!r} appears again in line {row.line}")
+
+    def _reject_repeat(self, line: int, cause: str) -> None:
+        self.tally.reject(line, InvalidRequest.code, f"{cause}; keep only one of the two lines")
+
+    def _merge_repeated_items(self) -> None:
+        """Merge the lines of an item, such as one per location, unless they contradict."""
+        for first in self._spool if self._repeats else ():
+            for row in self._repeats.pop(first.sku, ()):
+                assert first.item is not None
+                assert row.item is not None
+                known, fields = asdict(first.item), asdict(row.item)
+                new = {name: at for name, at in fields.items() if at not in (None, known[name])}
+                if others := [name for name in new if known[name] is not None]:
+                    cause = f"{row.sku!r} already appears with another value for {others[0]}"
+                    self._reject_repeat(row.line, cause)
+                    continue
+                self.tally.merge(first.line, row.line)
+                self.notes["lines with the same SKU were merged"] = None
+                if new:
+                    first = replace(first, item=replace(first.item, **new))
+                    self._spool.replaced[first.line] = first

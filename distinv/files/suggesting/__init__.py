@@ -1,0 +1,1 @@
+"""Stage 2: suggest what the columns of a file mean."""

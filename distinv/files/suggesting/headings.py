@@ -1,0 +1,179 @@
+"""The headings that shops and their software commonly give to each column."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Sequence
+from functools import lru_cache
+
+from distinv.files.reading.words import PIECES, words_of
+
+_OTHER = re.compile(r"[\W_]+")
+HEADING_CHARS = 500
+"""Number of characters of a heading that are examined. This limits run time and cache size."""
+
+
+def heading_of(cell: object) -> str:
+    """Normalize a heading, so that `On hand`, `on_hand` and `ON-HAND:` compare equal."""
+    return _normalized(str(cell)[:HEADING_CHARS])
+
+
+@lru_cache(2_048)
+def _normalized(text: str) -> str:
+    if not text.isascii():
+        text = unicodedata.normalize("NFKD", text)
+        text = "".join([char for char in text if not unicodedata.combining(char)])
+    return _OTHER.sub("", text.casefold())
+
+
+_QUALIFIER = re.compile(r"[(\[]\s*([^\W\d_]+)\.?\s*[)\]]")
+
+
+def without_unit(cell: object) -> str:
+    """Normalize a heading after removing a redundant unit, as in `Qty (pcs)`.
+
+    Qualifiers that change the meaning, as in `Qty (boxes)` or `Stock (min)`, are kept.
+    """
+    text = str(cell)[:HEADING_CHARS].casefold()
+    if "(" not in text and "[" not in text:
+        return heading_of(text)
+    return heading_of(_QUALIFIER.sub(lambda found: "" if found[1] in PIECES else found[0], text))
+
+
+_BARCODES = """ean ean13 eancode gtin gtin13 upc upccode barcode strichcode codebarres
+    codigodebarras codiceabarre streepjescode kodkreskowy isbn"""
+
+KNOWN: dict[str, Sequence[str]] = {
+    "sku": (
+        "sku skucode itemsku productsku variantsku sellersku customsku ugs",
+        """itemcode itemno itemnumber itemnr articlecode articleno articlenumber articlenr
+        productcode productno productnumber partno partnumber partcode stockcode materialnumber
+        materialno internalreference defaultcode artikelnummer artikelnr artikelno artnr
+        artikelcode artikelkod materialnummer codearticle codeproduit refarticle refproduit
+        referencearticle referenceproduit codigo codigoarticulo codigoproducto codigodearticulo
+        codice codicearticolo codiceprodotto kodproduktu kodtowaru indeks""",
+        "code artikel article articulo articolo reference ref referencia riferimento kod",
+        _BARCODES,
+        "item itemid productid partid articleid artikelid",
+    ),
+    "quantity": (
+        """quantity qty quantityreceived receivedquantity qtyreceived receivedqty received
+        quantitydelivered deliveredquantity qtydelivered delivered quantityshipped
+        qtyshipped units pieces pcs menge anzahl stuck stuckzahl stueck stueckzahl stk
+        gelieferteremenge geliefert liefermenge quantite qte qtelivree quantitelivree
+        cantidad cant unidades quantita qta aantal hoeveelheid quantidade qtd ilosc antal
+        change difference delta adjustment differenz ecart diferencia differenza verschil
+        productuomqty""",
+    ),
+    "on_hand": (
+        """onhand qtyonhand quantityonhand onhandqty onhandquantity stockonhand soh counted
+        countedqty countedquantity quantitycounted gezahlt gezaehlt istbestand compte
+        contado contato geteld""",
+        """stock stocklevel instockquantity stockquantity quantityinstock qtyinstock stockqty
+        currentstock actualstock inventory inventorylevel inventoryquantity inventoryqty
+        bestand lagerbestand warenbestand aktuellerbestand stockactuel quantiteenstock
+        enstock existencias existencia stockactual giacenza esistenza voorraad estoque stan
+        stanmagazynowy lagersaldo lagerantal""",
+    ),
+    "location": (
+        """location locationname stocklocation warehouse warehousename store storename branch
+        outlet site shop depot lager lagerort lagerplatz filiale standort ort magasin
+        entrepot emplacement almacen ubicacion tienda sucursal magazzino ubicazione negozio
+        deposito magazijn locatie filiaal winkel armazem localizacao loja magazyn sklep""",
+    ),
+    "reference": (
+        """reference order orderno ordernumber ordernr orderid ordername po pono ponumber
+        purchaseorder deliverynote deliverynoteno document documentno documentnumber invoice
+        invoiceno invoicenumber receipt receiptno bestellung bestellnr auftrag
+        auftragsnummer auftragsnr lieferschein lieferscheinnummer lieferscheinnr beleg
+        belegnummer belegnr rechnungsnummer commande numerocommande nocommande bonlivraison
+        pedido numeropedido albaran ordine numeroordine bestelnummer zamowienie""",
+    ),
+    "reason": ("reason grund raison motif motivo reden",),
+    "note": (
+        """note notes comment comments remark remarks bemerkung bemerkungen kommentar notiz
+        commentaire remarque nota notas comentario commento opmerking uwagi""",
+    ),
+    "name": (
+        """name itemname productname articlename title artikelname bezeichnung
+        artikelbezeichnung produktname nom libelle designation nomproduit nombre
+        denominazione nomeprodotto naam nome nazwa benamning""",
+        """description itemdescription productdescription beschreibung artikelbeschreibung
+        descripcion descrizione omschrijving descricao opis""",
+    ),
+    "unit": (
+        """unit uom unitofmeasure stockuom einheit mengeneinheit unite unitedemesure unidad
+        unidaddemedida unita unitadimisura eenheid unidade jednostka""",
+    ),
+    "status": (
+        """status orderstatus orderstate financialstatus linestatus itemstatus bestellstatus
+        auftragsstatus etat statut statutcommande estado estadopedido stato statoordine""",
+    ),
+    "cancelled": ("cancelledat canceledat iscancelled iscanceled storniertam",),
+    "returned_quantity": (
+        "returnedquantity quantityreturned returnedqty qtyreturned retourenmenge",
+    ),
+    "cancelled_quantity": (
+        """cancelledquantity quantitycancelled cancelledqty qtycancelled canceledquantity
+        quantitycanceled canceledqty qtycanceled stornomenge""",
+    ),
+    "sale_reference": ("salereference originalorder originalinvoice refundfor ursprungsbeleg",),
+    "occurred_at": ("occurredat",),
+    "direction": ("direction inout richtung bewegungsrichtung sens sentido richting kierunek",),
+    "tracked": (
+        """tracked trackinventory trackstock trackquantity inventorytracked managestock
+        stockmanaged bestandsfuhrung bestandsgefuhrt lagerfuhrung""",
+    ),
+    "barcode": (f"{_BARCODES} barcodes barcode1 barcode2 barcode3",),
+    "reorder_point": (
+        """reorderpoint reorderlevel lowstockamount lowstockthreshold minstock minimumstock stockmin
+        meldebestand mindestbestand stockminimum seuildalerte stockminimo puntodepedido
+        scortaminima minimumvoorraad bestelpunt stanminimalny""",
+    ),
+}
+"""Recognized headings for each column, grouped by priority.
+
+A heading from an earlier group wins. Two headings from the same group are ambiguous. A column that
+is not listed is recognized only by its own name.
+"""
+
+GROUPS = {column: [words_of(group) for group in groups] for column, groups in KNOWN.items()}
+
+NO_LOCATION = words_of(
+    """id price cost vat tax total sum value amount category brand supplier vendor manufacturer
+    weight grams size colour color type status active ordered min max reorderpoint image url handle
+    tags date updated created bin shelf season variant option margin rrp msrp discount preis ekpreis
+    vkpreis einkaufspreis verkaufspreis mwst summe gesamt wert kategorie marke lieferant gewicht
+    farbe grosse prix cout categorie marque fournisseur poids precio coste categoria marca proveedor
+    prezzo costo fornitore prijs merk leverancier"""
+)
+"""Common headings that must not be mistaken for location names."""
+
+SCANNER_HEADINGS = words_of(
+    """time date datetime timestamp zeit datum uhrzeit heure fecha hora data ora shelf regal user
+    device scanner id no nr number type symbology problem"""
+)
+"""Headings of the extra columns that barcode scanners write, and that a file of rejected scans has.
+None of them holds a quantity.
+"""
+
+LOTS = words_of(
+    """lot lots lotno lotnumber lotserialnumber batch batchno batchnumber serial serialnumber charge
+    chargennummer bin binname binlocation lagerplatz regal shelf expirydate mhd"""
+)
+"""Headings of lot, serial number and bin columns.
+
+A file with such a column may list an item several times, and the quantities are added up.
+"""
+
+OTHER_COLUMNS = frozenset().union(
+    *[group for column, groups in GROUPS.items() if column != "location" for group in groups],
+    ("scale", "attributes", "discontinued"),
+)
+"""Headings of the columns that are neither a location nor named after one."""
+
+
+def matches(column: str, heading: object, groups: int | None = None) -> bool:
+    """Return whether `heading` is a heading of `column`, in one of its first `groups` groups."""
+    return any(heading_of(heading) in group for group in GROUPS[column][:groups])
