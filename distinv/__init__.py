@@ -81,6 +81,8 @@ if TYPE_CHECKING:
     from distinv.errors import VersionMismatch as VersionMismatch
     from distinv.errors import WatchCompacted as WatchCompacted
     from distinv.errors import WrongEventLoop as WrongEventLoop
+    from distinv.layout import Layout as Layout
+    from distinv.layout import SkipRule as SkipRule
     from distinv.model import MAIN as MAIN
     from distinv.model import Answer as Answer
     from distinv.model import AttributeValue as AttributeValue
@@ -142,6 +144,7 @@ else:
             TooManyKeys TooManyLines Unavailable UnknownCount UnknownItem UnknownLocation
             UnknownReservation UpgradeNeeded VersionMismatch WatchCompacted WrongEventLoop
         """,
+        "distinv.layout": "Layout SkipRule",
         "distinv.model": """
             MAIN Answer AttributeValue Change ChangeLine Count CountLine Cursor Digest ExportReport
             ImportReport Item LedgerEntry Level LevelChange Line LineError Lines Location LowStock

@@ -20,6 +20,7 @@ from attrs import Factory, field, frozen
 
 from distinv._util.pickles import load_older_pickles
 from distinv.errors import InvalidQuantity
+from distinv.layout import Layout
 
 T = TypeVar("T")
 
@@ -557,6 +558,10 @@ class ImportReport:
     """The order statuses in the file."""
     columns: Mapping[str, str] = field(factory=dict, hash=False)
     """The meaning of each heading that was read, in the form of the `columns` option."""
+    layout: Layout | None = None
+    """The layout by which the file was read. Pass it to later imports of such files."""
+    unconfirmed: tuple[str, ...] = ()
+    """Headings of the columns whose role, or whose being ignored, was a guess."""
     outcome: Literal["applied", "partial", "rejected", "unchanged", "previewed"] = field(init=False)
     """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and
     `partial` if it applied others. Without rejected lines, it is `applied`, `previewed` for a dry

@@ -24,6 +24,7 @@ from distinv.api.methods import AsyncInventory
 from distinv.api.values import (
     RejectionError,
 )
+from distinv.layout import Layout
 from distinv.model import (
     MAIN,
     AttributeValue,
@@ -2517,6 +2518,8 @@ class BlockingInventory:
         repeated_lines: Literal["once", "add"] | None = None,
         reference_prefix: str | None = None,
         after_undo: Literal["rest", "all"] | None = None,
+        layout: Layout | str | os.PathLike[str] | None = None,
+        guess: bool = True,
     ) -> ImportReport:
         """Import a CSV, JSON or spreadsheet file, applying each row exactly once.
 
@@ -2560,6 +2563,10 @@ class BlockingInventory:
                 restart or that several shops use.
             after_undo: Whether a file that was only partly undone is booked in full, or only as
                 far as the undo took it back.
+            layout: The `layout` of an earlier report, or the path of a saved one. Nothing is then
+                guessed about the columns. The other options override the layout.
+            guess: Without a layout, whether to guess the roles of unfamiliar columns and log a
+                warning, rather than raise `AnswerNeeded`.
 
         Returns:
             A report. Check its `errors`, because rejected lines do not raise an exception. Its
@@ -2598,6 +2605,8 @@ class BlockingInventory:
                 repeated_lines=repeated_lines,
                 reference_prefix=reference_prefix,
                 after_undo=after_undo,
+                layout=layout,
+                guess=guess,
             )
         )
 

@@ -15,6 +15,7 @@ from uuid import UUID
 from distinv.api.arguments import text_id
 from distinv.api.async_methods import AsyncMethods
 from distinv.api.values import RejectionError
+from distinv.layout import Layout
 from distinv.model import (
     Change,
     Count,
@@ -113,6 +114,8 @@ class AsyncInventory(AsyncMethods):
         repeated_lines: Literal["once", "add"] | None = None,
         reference_prefix: str | None = None,
         after_undo: Literal["rest", "all"] | None = None,
+        layout: Layout | str | os.PathLike[str] | None = None,
+        guess: bool = True,
     ) -> ImportReport:
         """Import a CSV, JSON or spreadsheet file, applying each row exactly once.
 
@@ -156,6 +159,10 @@ class AsyncInventory(AsyncMethods):
                 restart or that several shops use.
             after_undo: Whether a file that was only partly undone is booked in full, or only as
                 far as the undo took it back.
+            layout: The `layout` of an earlier report, or the path of a saved one. Nothing is then
+                guessed about the columns. The other options override the layout.
+            guess: Without a layout, whether to guess the roles of unfamiliar columns and log a
+                warning, rather than raise `AnswerNeeded`.
 
         Returns:
             A report. Check its `errors`, because rejected lines do not raise an exception. Its
@@ -190,7 +197,9 @@ class AsyncInventory(AsyncMethods):
                 repeated_lines=repeated_lines,
                 reference_prefix=reference_prefix,
                 after_undo=after_undo,
+                guess=guess,
             ),
+            layout=layout,
             import_id=text_id(import_id),
             on_error=on_error,
             dry_run=dry_run,

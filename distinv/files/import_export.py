@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -32,16 +33,19 @@ from distinv.files.checking.names import Names
 from distinv.files.checking.preview import Key, key_of
 from distinv.files.orders.order_booking import OrderBooking
 from distinv.files.orders.order_import import OrderImport
+from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.import_rows import kind_of
-from distinv.files.reading.table import ReadingOptions
-from distinv.files.suggesting.detection import check_options, open_table
+from distinv.files.reading.opening import above_headings, check_options, open_by_layout
+from distinv.files.reading.table import ReadingOptions, Table
 from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
+from distinv.layout import Layout
 from distinv.model import Count, ImportReport, Location
 
+LOGGER = logging.getLogger("distinv.files")
 PAGE_ROWS = LIMITS.page_rows
 SINGLE_LOOKUPS_MAX = 200
 """Maximum number of items to look up individually. Above this, the whole catalog is read."""
@@ -64,6 +68,7 @@ async def import_file(
     *,
     kind: str,
     options: ReadingOptions,
+    layout: Layout | str | os.PathLike[str] | None,
     import_id: str | None,
     on_error: str,
     dry_run: bool,
@@ -99,9 +104,11 @@ async def import_file(
         _check_target(Path(refused_to), path)
     locations = await backend.query(query_builders.list_locations())
     purpose = kind if stocktake is None else f"count {stocktake.id}"
+    existing = [at.name for at in locations]
     table = await backend.run_blocking(
-        partial(open_table, path, file_kind.wanted, purpose, options, [at.name for at in locations])
+        lambda: _opener(layout)(path, file_kind.wanted, purpose, options, existing)
     )
+    await _check_rows_above(backend, table)
     booked: dict[Key, int] = {}
     if (kind != "set" or import_id is not None) and not backend.is_partitioned:
         import_id, undone = await id_after_undos(backend, import_id or table.digest, kind)
@@ -112,7 +119,7 @@ async def import_file(
         table,
         file_kind,
         import_id=import_id,
-        in_units=in_units,
+        in_units=table.layout.in_units if in_units is None else in_units,
         keeps_problems=refused_to is not None,
         claims=backend.claims,
     )
@@ -147,7 +154,40 @@ async def import_file(
             await send(show, skip=on_error == "skip")
         if refused_to is not None:
             await backend.run_blocking(partial(job.write_rejected, Path(refused_to)))
-        return await backend.run_blocking(partial(job.report, changes, dry_run=dry_run))
+        report = await backend.run_blocking(partial(job.report, changes, dry_run=dry_run))
+    if report.unconfirmed and not dry_run:
+        LOGGER.warning(
+            "guessed the roles of these columns in %r: %.500s. Check them, save them with "
+            "`report.layout.save(FILE)`, and import with `layout=FILE` from now on",
+            str(path),
+            ", ".join([f"{label!r} ({role})" for label, role in table.unconfirmed.items()]),
+        )
+    return report
+
+
+def _opener(layout: object) -> Callable[..., Table]:
+    """Return the function that opens a file by this layout, or else by a suggested one."""
+    if isinstance(layout, Layout):  # The constructor checks nothing.
+        return partial(open_by_layout, Layout.from_dict(layout.to_dict()))
+    if isinstance(layout, str | os.PathLike):
+        return partial(open_by_layout, Layout.load(layout))
+    if layout is not None:
+        raise InvalidRequest(f"layout must be a Layout or a path, not {layout!r:.60}")
+    from distinv.files.suggesting.detection import open_table
+
+    return open_table
+
+
+async def _check_rows_above(backend: Backend, table: Table) -> None:
+    """Raise InvalidRequest if a row above the headings has an existing SKU and a quantity."""
+    columns = table.columns
+    amounts = sum(columns.by_location.values(), columns.cells.get(table.wanted.amount, ()))
+    for row in table.above:
+        cells = [*map(str, row.cells), *[""] * len(table.headings)]
+        sku = clean(cells[columns.cells["sku"][0]])
+        has_amount = table.has_scans or any(number_of(cells[at]) is not None for at in amounts)
+        if has_amount and not (await backend.query(query_builders.unknown([sku]))).skus:
+            raise above_headings(row.line, table.heading_line)
 
 
 def _check_target(target: Path, source: Path) -> None:

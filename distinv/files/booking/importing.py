@@ -470,6 +470,8 @@ class Import:
             level_change_count=self.preview.changed,
             largest_changes=tuple(changes),
             columns=self._table.meanings,
+            layout=self._table.used_layout(self._units.in_units),
+            unconfirmed=tuple(self._table.unconfirmed),
             questions=tuple(self.tally.questions.values()),
         )
 

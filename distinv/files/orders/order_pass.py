@@ -24,7 +24,7 @@ class OrderPass(FirstPass):
 
     def __init__(self, table: Table, kind: FileKind, tally: Tally, spool: Spool) -> None:
         super().__init__(table, kind, tally, spool)
-        is_system = table.columns.system is not None
+        is_system = table.layout.grouped
         self.statuses = OrderStatuses(table.options.statuses, is_system=is_system)
         self.references: dict[str, int] = {}
         """The position of each order in the spool."""

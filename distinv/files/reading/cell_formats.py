@@ -160,6 +160,15 @@ class ParsedNumber(msgspec.Struct, frozen=True):
         return nearest if not error or is_noise else None
 
 
+_SIMPLE = re.compile(r"\s*'?([+-]?[0-9]{1,9}(?:[.,][0-9]{1,9})?)\s*")
+
+
+def number_of(text: str) -> float | None:
+    """Return the approximate value of a number. It is compared, but never imported."""
+    found = _SIMPLE.fullmatch(text)
+    return None if found is None else float(found[1].replace(",", "."))
+
+
 def exact(number: float) -> str:
     """Format a numeric cell as text, such as `=1.25`.
 

@@ -1,19 +1,18 @@
-"""Apply the columns that modify a row, such as its direction, and the quirks of shop systems."""
+"""Apply the columns that modify a row, such as its direction, and a layout's conventions."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Any
 
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, is_total
-from distinv.files.reading.words import INWARD, NO, OUTWARD, YES
-from distinv.files.suggesting.columns import Wanted, ignore
-from distinv.files.suggesting.headings import heading_of
-from distinv.files.suggesting.systems import System
+from distinv.files.reading.columns import Wanted, ignore
+from distinv.files.reading.words import NO, YES
 from distinv.inventory.protocol.rules import LIMITS
+from distinv.layout import Layout
 from distinv.model import Question
 
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
@@ -26,6 +25,7 @@ MODIFIERS = ("direction", "tracked", "untracked", "pack_size", "subtract")
 UNTRACKED = "whose stock is not tracked"
 EMPTY = "(empty)"
 """The word with which the option `statuses` refers to an empty cell."""
+_DIRECTIONS_MAX = 1_000
 _WORDS_MAX = 50
 """Maximum number of unknown words to ask about."""
 
@@ -42,13 +42,6 @@ def flag_of(value: object) -> bool | None:
     return _FLAGS.get(str(value).strip().casefold())
 
 
-def direction_of(value: object) -> str | None:
-    """Return `in` or `out` for a known direction, or else None."""
-    text = str(value).strip()
-    word = {"1": "+", "+1": "+", "-1": "-"}.get(text) or heading_of(text) or text
-    return "in" if word in INWARD else "out" if word in OUTWARD else None
-
-
 def is_negative(value: object) -> bool:
     return _NEGATIVE.fullmatch(str(value)[:100]) is not None and not is_blank(value)
 
@@ -62,7 +55,13 @@ def whole_of(value: object) -> int | None:
 class Corrections:
     """Corrects the rows of one reading of a file, in order."""
 
-    def __init__(self, wanted: Wanted, statuses: Mapping[str, str] | None) -> None:
+    def __init__(
+        self, wanted: Wanted, statuses: Mapping[str, str] | None, guess: Callable[[str], str | None]
+    ) -> None:
+        """`guess` returns the direction for a word that is not among the `statuses`, or None."""
+        self._guess = guess
+        self.directions: dict[str, str] = {}
+        """The direction in which each word has been read, or "" if it is unknown."""
         self._amount, self._subject = wanted.amount, wanted.subject
         self._given = {word.strip().casefold(): each for word, each in (statuses or {}).items()}
         self._unknown: dict[tuple[str, str], None] = {}
@@ -74,34 +73,20 @@ class Corrections:
         self._name = ""
         self._order_locations: dict[str, Any] = {}
 
-    # --- shop systems ---------------------------------------------------------------------------
-
-    def for_system(self, values: dict[str, Any], system: System) -> str:
-        """Normalize the values that a shop system exported.
-
-        Return the reason why the row is ignored, or an empty string. Raises InvalidRequest.
-        """
+    def complete(self, values: dict[str, Any], layout: Layout) -> None:
+        """Apply the layout's `sku_format` and `grouped`. Raises InvalidRequest."""
         code = str(values.get("sku", ""))
-        if system.code_in == "brackets" and (found := _IN_BRACKETS.fullmatch(code)):
+        if layout.sku_format == "brackets" and (found := _IN_BRACKETS.fullmatch(code)):
             values["sku"], values["name"] = found[1].strip(), found[2].strip()
-        elif system.code_in == "bar" and "|" in code:
+        elif layout.sku_format == "bar" and "|" in code:
             values["sku"], values["name"] = [part.strip() for part in code.split("|")[:2]]
+        if not layout.grouped:
+            return
         if "sku" in values and self._name:  # Only the first variant has the product's name.
             values.setdefault("name", self._name)
         self._name = str(values.get("name", self._name))[:INHERITED_CHARS]
-        stock = values.get("on_hand")
-        if system.no_quantity and type(stock) is str and heading_of(stock) in system.no_quantity:
-            del values["on_hand"]
-        if system.subject == "orders" and "reference" in values:
+        if self._subject == "orders" and "reference" in values:
             self._locate_order(values)
-        if "type" in values:
-            types = [heading_of(each) for each in str(values.pop("type")).split(",", 9)]
-            stockless = (*system.stockless, *(system.parents if is_blank(stock) else ()))
-            if any(each in stockless for each in types):
-                return "for products without stock of their own"
-        if values.pop("translation", "") and is_blank(stock):
-            return "with only a translation of another line"
-        return ""
 
     def _locate_order(self, values: dict[str, Any]) -> None:
         """Copy the location from the first line of an order, which may be the only one with it."""
@@ -116,7 +101,7 @@ class Corrections:
 
     # --- columns that modify the quantity -------------------------------------------------------
 
-    def modify(self, values: dict[str, Any], system: System | None) -> str:
+    def modify(self, values: dict[str, Any], layout: Layout) -> str:
         """Apply and remove the values of the `MODIFIERS`.
 
         Return the reason why the row is ignored, or an empty string. Raises InvalidRequest.
@@ -124,7 +109,7 @@ class Corrections:
         found = {name: values.pop(name) for name in MODIFIERS if name in values}
         quantity = values.get(self._amount)
         for name in ("tracked", "untracked"):
-            if name in found and not self._is_tracked(name, found[name], quantity, system):
+            if name in found and not self._is_tracked(name, found[name], quantity, layout):
                 return UNTRACKED
         if not is_blank(found.get("subtract")):
             rest = 0 if is_blank(quantity) else _whole(quantity, "the quantity")
@@ -156,28 +141,28 @@ class Corrections:
         if word == "" and is_total(str(values["sku"])):
             return "with a total"
         self._filled.update(["direction"] if str(word).strip() else [])
-        direction = self._meaning("direction", word, direction_of(word))
+        direction = self._meaning("direction", word, self._guess(str(word)))
+        if len(self.directions) < _DIRECTIONS_MAX:
+            self.directions[_word(word)] = direction or ""
         if is_negative(values[self._amount]):
             self._has_signs = True
         elif direction == "out":
             values[self._amount], self._has_negated = _negated(values[self._amount]), True
         return "whose direction is skipped" if direction == "skip" else ""
 
-    def _is_tracked(self, name: str, cells: list[Any], amount: Any, system: System | None) -> bool:
-        if name == "tracked" and system is not None and system.untracked:
-            return any(heading_of(cell) not in system.untracked for cell in cells)
+    def _is_tracked(self, name: str, cells: list[Any], amount: Any, layout: Layout) -> bool:
         filled = [cell for cell in cells if not is_blank(cell)]
         self._filled.update([name] if filled else [])
         if not filled:
             # An empty cell may mean "no", but that matters only if the 0 is a placeholder.
-            is_open = name == "tracked" and system is None and whole_of(amount) == 0
+            is_open = name == "tracked" and not layout.grouped and whole_of(amount) == 0
             return not is_open or self._meaning(name, "", None) != "skip"
         meanings = {name == "tracked": "in", name != "tracked": "skip", None: None}
         return any(self._meaning(name, cell, meanings[flag_of(cell)]) != "skip" for cell in filled)
 
     def _meaning(self, column: str, cell: object, known: str | None) -> str | None:
         """Return `in`, `out` or `skip` for a word, or record it as unknown and return None."""
-        word = str(cell).strip()[:100] or EMPTY
+        word = _word(cell)
         given = self._given.get(word.casefold(), known)
         if given is None and len(self._unknown) < _WORDS_MAX:
             self._unknown[column, word] = None
@@ -192,6 +177,7 @@ class Corrections:
         if self._has_signs and "direction" in self._filled and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.
             self._filled.remove("direction")
+            self.directions = {word: each or "in" for word, each in self.directions.items()}
             if self._has_negated:
                 label = labels["direction"]
                 text = (
@@ -213,6 +199,10 @@ class Corrections:
             answers = [answer(label, statuses={word: each}) for each, label in ways.items()]
             questions.append(Question("status", word, text, (*answers, ignore(labels[column]))))
         return questions
+
+
+def _word(cell: object) -> str:
+    return str(cell).strip()[:100] or EMPTY
 
 
 def _whole(value: object, what: str) -> int:

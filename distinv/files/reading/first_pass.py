@@ -52,7 +52,7 @@ class FirstPass:
         self.details = ItemDetails(table, tally, only_new=kind.name != "items")
         self.skus: Mapping[str, str] = {}
         """The SKU that stands in for each of some codes in the file."""
-        self._skips_no_code = table.columns.system is not None
+        self._skips_no_code = table.layout.grouped
         """Whether to ignore lines without a SKU, such as shipping charges or product images."""
 
     def run(self) -> Iterator[None]:

@@ -24,9 +24,9 @@ from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.files.parsing.marked_cells import DETAILS
 from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.cell_formats import exact, is_blank
+from distinv.files.reading.columns import Wanted
 from distinv.files.reading.corrections import flag_of
 from distinv.files.reading.table import Row
-from distinv.files.suggesting.columns import Wanted
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import (
     NO_METADATA,
@@ -380,6 +380,7 @@ class FileKind:
 
 
 _CHANGE = ("location", "unit", *_ABOUT, "occurred_at")
+COUNTED = Wanted(("sku", "on_hand"), ("location", "unit", "occurred_at"), "stock")
 
 FILE_KINDS = (
     FileKind(
@@ -446,7 +447,7 @@ def kind_of(name: str, count: Count | None) -> FileKind:
         return FileKind(
             "count",
             "count",
-            Wanted(("sku", "on_hand"), ("location", "unit", "occurred_at"), "stock"),
+            COUNTED,
             _reader_of("on_hand", location=count.location, only=True),
             _check_on_hand,
             partial(_counted, count.id),

@@ -1,37 +1,37 @@
-"""Present a file in any supported format as rows of named values."""
+"""Read a file in any supported format by its layout, as rows of named values."""
 
 from __future__ import annotations
 
 import itertools
-import re
-from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, ClassVar
 
 import msgspec
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import COLUMNS_MAX, CellRow, Rows
 from distinv.files.parsing.marked_cells import settle
 from distinv.files.questions import answer, asking
-from distinv.files.reading.cell_formats import NumberFormat, clean, is_blank, is_total
+from distinv.files.reading.cell_formats import NumberFormat, clean, is_blank, is_total, number_of
+from distinv.files.reading.columns import (
+    Columns,
+    Wanted,
+    columns_of,
+    heading_of,
+    ignore,
+    label_of,
+    labels_of,
+    positions_of,
+)
 from distinv.files.reading.corrections import INHERITED_CHARS as INHERITED_CHARS
 from distinv.files.reading.corrections import MODIFIERS, Corrections, is_negative
-from distinv.files.suggesting.columns import Columns, Wanted, find_columns, ignore, label_of
-from distinv.files.suggesting.contents import number_of
-from distinv.files.suggesting.evidence import Evidence, watched
-from distinv.files.suggesting.headings import heading_of
-from distinv.files.suggesting.missing_columns import choices, missing_questions
-from distinv.files.suggesting.places import section_place
-from distinv.files.suggesting.topics import topic_of
-from distinv.model import MAIN, Question
+from distinv.layout import Layout
+from distinv.model import Question
 
 _READERS_MAX = 256
-_COLUMNS_SHOWN = 6
-_SAMPLED_ROWS = 50
-"""Number of rows from which the answers to a question about an empty column are drawn."""
-_ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
+_LISTS = ("tracked", "untracked", "variant", "lot")
+"""The roles whose value is the list of all their cells."""
 _CORE = ("sku", "quantity", "on_hand", "location", "unit", "reference", "name", "reason", "note")
 """The columns whose headings show whether a file was written for distinv."""
 
@@ -56,6 +56,7 @@ class ReadingOptions:
     repeated_lines: str | None = None
     after_undo: str | None = None
     reference_prefix: str | None = None
+    guess: bool = True
 
 
 class Row(msgspec.Struct, frozen=True, gc=False):
@@ -76,25 +77,34 @@ class Row(msgspec.Struct, frozen=True, gc=False):
 class RowReader:
     """Extracts named values from the rows under one set of headings."""
 
-    def __init__(self, headings: Sequence[str], columns: Columns) -> None:
-        self.headings = [*headings]
-        self.columns = columns
+    def __init__(self, headings: Sequence[str], layout: Layout, wanted: Wanted) -> None:
+        self.headings, self.layout = [*headings], layout
+        found = positions_of(
+            layout.columns, headings if layout.heading_row else [""] * len(headings)
+        )
+        columns = columns_of({at: layout.columns[label] for label, at in found.items()}, wanted)
+        has_lots = "lot" in columns.cells or layout.repeated_lines == "add"
+        self.columns = evolve(columns, has_lots=has_lots)
+        self.rules = [
+            (rule.reason, [*_tests(rule.when, found, True), *_tests(rule.unless, found, False)])
+            for rule in layout.skip
+        ]
         self._one: list[tuple[str, int]] = []
         self._more: list[tuple[str, tuple[int, ...]]] = []
         for name, positions in columns.cells.items():
-            if len(positions) == 1 and name not in ("status", "cancelled", "variant", *MODIFIERS):
+            if len(positions) == 1 and name not in ("status", "cancelled", *_LISTS, *MODIFIERS):
                 self._one.append((name, positions[0]))
             else:
                 self._more.append((name, positions))
-        self.missing: list[str] = []
+        self.missing = columns.missing(wanted)
         """For JSON, the required columns that these keys lack."""
         self.has_modifiers = any(name in columns.cells for name in MODIFIERS)
         self.nameless = [at for at, heading in enumerate(headings) if not heading.strip()]
 
     @property
     def is_plain(self) -> bool:
-        return self.columns.system is None and all(
-            self.headings[at].strip().lower() == name
+        return not self.layout.grouped and all(
+            self.headings[at].strip().lower() == name or not self.layout.heading_row
             for name, (at, *_) in self.columns.cells.items()
             if name in _CORE
         )
@@ -106,7 +116,7 @@ class RowReader:
     def values(self, cells: Sequence[Any]) -> dict[str, Any]:
         values = {name: cells[at] for name, at in self._one if cells[at] != ""}
         for name, positions in self._more:
-            if name in ("tracked", "untracked", "variant"):
+            if name in _LISTS:
                 values[name] = [cells[at] for at in positions]
             elif name in ("status", "cancelled", "barcode"):
                 filled = {self.headings[at]: cells[at] for at in positions if cells[at] != ""}
@@ -117,6 +127,16 @@ class RowReader:
             elif (first := _first(cells, positions)) != "":
                 values[name] = first
         return values
+
+    def skip(self, cells: Sequence[Any]) -> str:
+        """Return the reason of the first rule that skips the row, or else ""."""
+        for reason, tests in self.rules:
+            if all(
+                words.isdisjoint(_words_in("" if at is None else cells[at])) != is_wanted
+                for at, words, is_wanted in tests
+            ):
+                return reason
+        return ""
 
     def problem(self, cells: Sequence[Any]) -> str:
         """Return an error message for a row with surplus cells, unless they are harmless."""
@@ -144,6 +164,21 @@ class RowReader:
         if any(map(is_total, texts)):  # Other columns may be totaled too.
             texts = [text for text in texts if number_of(text) is None]
         return all(map(is_total, texts))
+
+
+def _tests(
+    words: Mapping[str, Sequence[str]], positions: Mapping[str, int], is_wanted: bool
+) -> Iterator[tuple[int | None, set[str], bool]]:
+    for label, each in words.items():
+        yield positions.get(label), {_words_in(word)[0] for word in each}, is_wanted
+
+
+def _words_in(cell: object) -> list[str]:
+    """Return a cell in normalized form, followed by its parts if it is a list of words."""
+    text = "" if is_blank(cell) else str(cell)
+    if (number := number_of(text)) is not None:
+        return [str(number)]
+    return [heading_of(text) or text.strip(), *filter(None, map(heading_of, text.split(",", 9)))]
 
 
 def _first(cells: Sequence[Any], positions: Sequence[int]) -> Any:
@@ -182,6 +217,10 @@ def _has_split_decimal(cells: Sequence[Any]) -> bool:
 class Table:
     """A file whose format and columns are known. Its rows can be read repeatedly."""
 
+    is_guessed: ClassVar[bool] = False
+    """Whether the layout was suggested, rather than given by the user."""
+
+    layout: Layout
     wanted: Wanted
     options: ReadingOptions
     locations: Sequence[str]
@@ -191,25 +230,16 @@ class Table:
     columns: Columns = field(factory=Columns)
     number_format: NumberFormat = field(init=False)
     heading_line: int = 0
-    sheet: str = ""
-    """Name of the sheet, if the file is a workbook."""
-    kind: str = ""
-    """Name of the kind of import."""
-    location: str = ""
-    """The location after which the sheet is named. It applies to the rows that name none."""
+    above: list[CellRow] = field(factory=list)
+    """The rows above the headings."""
+    words: dict[str, str] = field(factory=dict)
+    """The meanings that were guessed for the file's statuses and directions."""
+    unconfirmed: dict[str, str] = field(factory=dict)
+    """The guessed role of each heading that nobody has confirmed."""
     is_literal: bool = False
     """Whether the file is machine-generated, so that its values are taken literally."""
     is_export: bool = False
     """Whether distinv exported the file. If so, new names are not checked for typos."""
-    is_json: bool = False
-    is_listed: bool = False
-    """Whether the user listed the columns because the file has no headings."""
-    may_be_empty: bool = False
-    """Whether distinv wrote the file, so that it is complete even if it has no rows."""
-    has_title: bool = False
-    """Whether a line above the headings or the name of the sheet could name a location."""
-    has_scans: bool = False
-    """Whether each row is a barcode scan that stands for one unit."""
     notes: list[str] = field(factory=list)
     """Notes for the import report on how the file was read."""
     digest: str = ""
@@ -218,12 +248,48 @@ class Table:
     keys.
     """
     _unused_keys: dict[str, None] = field(factory=dict)
+    _new_keys: dict[str, None] = field(factory=dict)
     _has_plain_keys: bool = True
     _labels: dict[str, str] = field(factory=dict)
     """For JSON, the first key that was found for each column."""
 
     def __attrs_post_init__(self) -> None:
         self.number_format = NumberFormat(self.options.decimal)
+        # A file that contradicts the layout's decimal mark makes `1,250` ambiguous again.
+        self.number_format.note(f"0{self.layout.decimal or ''}5")
+
+    @property
+    def kind(self) -> str:
+        return self.layout.kind
+
+    @property
+    def location(self) -> str:
+        return self.layout.location or ""
+
+    @property
+    def is_json(self) -> bool:
+        return self.layout.format == "json"
+
+    @property
+    def has_scans(self) -> bool:
+        return self.layout.scans
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether the user listed the columns because the file has no headings."""
+        return not self.layout.heading_row and not self.has_scans
+
+    def labels(self, headings: Sequence[str]) -> list[str]:
+        """Return the names by which a layout refers to these columns."""
+        return labels_of(headings if self.layout.heading_row else [""] * len(headings))
+
+    def used_layout(self, in_units: bool | None) -> Layout:
+        """Return the layout with everything that the options and the rows have added to it."""
+        given = self.options.statuses or {}
+        known = {word.strip().casefold() for word in given}
+        words = {word: each for word, each in self.words.items() if word.casefold() not in known}
+        decimal: Any = self.number_format.decimal or self.layout.decimal
+        return evolve(self.layout, statuses={**words, **given}, decimal=decimal, in_units=in_units)
 
     @property
     def is_plain(self) -> bool:
@@ -263,96 +329,64 @@ class Table:
         """Yield the rows as named values.
 
         Raises InvalidRequest if the file is not a table. After the last row, raises AnswerNeeded if
-        an unused column could change the result, or if no row is usable.
+        the meaning of a word or a column is unknown.
         """
-        amount = self.wanted.amount
-        corrections = Corrections(self.wanted, self.options.statuses)
-        # A price in JSON has a decimal point in every country.
-        prices = NumberFormat(None) if self.is_json else self.number_format
-        evidence = Evidence(self.kind, self.wanted, self.locations, prices.note_prices)
-        unusable: dict[str, int] | None = {}
-        last: RowReader | None = None
-        has_rows = is_placed = False
-        section: tuple[int, str] | None = None
+        amount, location, is_json = self.wanted.amount, self.location, self.is_json
+        corrections = Corrections(self.wanted, self.options.statuses, self._direction_of)
         for row, reader, cells, values, problem in self._lines():
-            columns = reader.columns
-            if reader is not last:
-                last, is_watched = reader, bool(watched(self.kind, columns)) and not self.is_listed
-            skip = ""
-            if columns.system is not None:
+            columns, layout = reader.columns, reader.layout
+            skip = reader.skip(cells) if reader.rules else ""
+            if layout.grouped or layout.sku_format != "cell":
                 try:
-                    skip = corrections.for_system(values, columns.system)
+                    corrections.complete(values, layout)
                 except InvalidRequest as error:
                     problem = problem or str(error)
-            if self.location:
-                values.setdefault("location", self.location)
-            if self.has_scans and "sku" in values:
+            if location:
+                values.setdefault("location", location)
+            if layout.scans and "sku" in values:
                 values[amount] = 1
             parts = [values]
             if columns.by_location and not problem:
                 parts = _by_location(values, columns, cells, len(row.cells), amount)
             for part in parts:
-                is_modified = (self.is_json and corrections.fill_in(part)) or reader.has_modifiers
+                is_modified = (is_json and corrections.fill_in(part)) or reader.has_modifiers
                 if is_modified and not problem and not skip:
                     try:
-                        skip = corrections.modify(part, columns.system)
+                        skip = corrections.modify(part, layout)
                     except InvalidRequest as error:
                         problem = str(error)
-                is_placed = is_placed or "location" in part
-                if unusable is not None:
-                    if reason := not problem and (skip or self._lack_of(part)):
-                        unusable.setdefault(reason, row.line)
-                    else:
-                        unusable = None
-                    # An empty report may still have a total of 0.
-                    has_rows |= reason != "total" or number_of(str(part.get(amount))) != 0
                 yield Row(row.line, part, problem, "" if problem else skip)
-            if amount not in values and not (is_placed or section or self.is_json):
-                name = section_place(cells, self.locations)
-                section = (row.line, name) if name else None
-            if not is_watched:
-                evidence.unwatched += 1
-            elif not problem and not skip:
-                evidence.add(reader.headings, columns, cells, values)
-        if not has_rows and not self.may_be_empty:
-            raise InvalidRequest(
-                "nothing can be imported: the file has no rows; check the filters of the export "
-                "that produced it"
-            )
-        if unusable:  # A SKU such as "Total" is judged later, against the existing items.
-            unusable.pop("total", None)
-        if unusable and (question := self._unusable(unusable)):
-            raise asking(question)
-        given = self.options.columns
+            self._watch(Row(row.line, values, problem, skip), parts, reader, cells)
+        given = self.options.columns if self.is_guessed else self.layout.columns
         mapped = given.values() if isinstance(given, Mapping) else given or ()
         labels = {name: self.heading_for(name) for name in MODIFIERS}
-        if questions := [*evidence.questions(), *corrections.questions(labels, [*mapped])]:
+        questions = corrections.questions(labels, [*mapped])
+        self.words |= {word: each for word, each in corrections.directions.items() if each}
+        self._finish(questions)
+
+    def _direction_of(self, word: str) -> str | None:
+        """Return the direction of a word that the layout lacks, if it is evident."""
+        return {"+": "in", "in": "in", "-": "out", "out": "out"}.get(word.strip())
+
+    def _watch(
+        self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]
+    ) -> None:
+        """Observe a line that has been read. `parts` has its values for each location."""
+        for at in reader.columns.unused:
+            if cells[at] not in ("", [], {}):
+                self._new_keys[label_of(reader.headings, at)] = None
+
+    def _finish(self, questions: Sequence[Question]) -> None:
+        """Ask these questions, and any others that the whole file has raised."""
+        if questions := [*[self.new_column(key) for key in self._new_keys], *questions]:
             raise asking(*questions)
-        if has_rows and not is_placed and amount and self.kind != "count":
-            self._check_default_location(section)
 
-    def _check_default_location(self, section: tuple[int, str] | None) -> None:
-        """Say that the default location is used, if the user could have meant another.
-
-        Raises AnswerNeeded if there is a `section`: a line with only the name of a location.
-        """
-        if section is not None:
-            amount, (line, name) = self.wanted.amount, section
-            text = (
-                f"line {line} names the location {name!r:.60}, perhaps for the lines below it; add "
-                "a column with the location of each line"
-            )
-            label = "" if self.is_listed else self.heading_for(amount)
-            way = answer(f"book every line at {MAIN!r}", columns={label: f"{amount}@{MAIN}"})
-            raise asking(Question("location", name, text, (way,) if label else ()))
-        ignored = [each for each in self.unused if topic_of(each) != "money"]
-        if ignored or self.has_title:
-            note = f"no location was read from the file, so every line is booked at {MAIN!r}"
-            if ignored and self.columns.system is None:
-                shown = ", ".join([f"{each!r:.40}" for each in ignored[:_COLUMNS_SHOWN]])
-                more = ", …" if ignored[_COLUMNS_SHOWN:] else ""
-                note += f"; check that no ignored column holds locations ({shown}{more})"
-            self.notes.append(note)
+    def new_column(self, label: str) -> Question:
+        """Return the question about a heading that the layout lacks."""
+        roles = sorted(self.wanted.all, key=lambda role: role in self.layout.columns.values())
+        ways = [answer(f"read it as the {role}", columns={label: role}) for role in roles]
+        text = f"column {label!r:.60} is not in the layout"
+        return Question("column", label, text, (ignore(label), *ways))
 
     def _lines(self) -> Iterator[tuple[CellRow, RowReader, Sequence[Any], dict[str, Any], str]]:
         """Yield each raw row with its reader, its cells, its values and its problem."""
@@ -362,16 +396,14 @@ class Table:
         used |= {at: amount for each in self.columns.by_location.values() for at in each}
         stray = ""
         needs_location: bool | None = None
-        lacking = set(self.wanted.needed if self.is_json else ())
+        is_json = self.is_json
         for row in self.source(self.heading_line, width):
             cells, problem = row.cells, row.problem
             if not row.quoted:
                 self.is_export = False  # A spreadsheet resaved the file and may have mangled SKUs.
-            if self.is_json:
+            if is_json:
                 reader = self._reader_of(tuple(cells))
                 width = len(reader.headings)
-                if lacking and not problem:
-                    lacking.intersection_update(reader.missing)
                 cells = ["" if cell is None else cell for cell in cells.values()]
             if row.note and row.note not in self.notes:
                 self.notes.append(row.note)
@@ -386,7 +418,7 @@ class Table:
                 continue  # The headings are repeated on each printed page.
             if len(cells) > width:
                 problem = problem or reader.problem(cells)
-            if self.is_json and not problem and (missing := reader.missing):
+            if is_json and not problem and (missing := reader.missing):
                 problem = (
                     f"this object has no {missing[0]}; its keys are "
                     f"{', '.join(reader.headings)!r:.200}"
@@ -408,8 +440,8 @@ class Table:
                 self._clean(values)
                 if not values.get("sku") and reader.is_sum(values, cells, amount):
                     values["sku"] = "Total"
-                is_guess = reader.columns.guesses_locations
-                if is_guess and "location" not in values and not self._lack_of(values):
+                is_needed = reader.layout.needs_location
+                if is_needed and "location" not in values and not self._lack_of(values):
                     if needs_location is None:
                         needs_location = self._names_locations()
                     if needs_location and not problem:
@@ -425,21 +457,16 @@ class Table:
             ):
                 problem = problem or "a quantity to subtract cannot be negative"
             yield row, reader, cells, values, problem
-        if lacking and self.headings:
-            columns, rows = self.find_columns(self.headings), self._sample()
-            if asked := missing_questions(
-                0, self.headings, columns, self.wanted, rows, self.locations
-            ):
-                raise asking(*asked)
-
-    def _sample(self) -> list[Any]:
-        return [row.cells for row in itertools.islice(self.cell_rows(), _SAMPLED_ROWS)]
 
     def _names_locations(self) -> bool:
         """Return whether any row has a value in the location column."""
-        (at,) = self.columns.cells["location"]
-        cells = (row.cells[at] for row in self.cell_rows() if at < len(row.cells))
-        return any(not is_blank(cell) and cell != self.headings[at] for cell in cells)
+        positions = self.columns.cells.get("location", ())
+        return any(
+            not is_blank(row.cells[at]) and row.cells[at] != self.headings[at]
+            for row in self.cell_rows()
+            for at in positions
+            if at < len(row.cells)
+        )
 
     def _lack_of(self, values: Mapping[str, Any]) -> str:
         """Return the name of the column that a row lacks, `total` for a total, or else ""."""
@@ -452,56 +479,9 @@ class Table:
         is_optional = amount and self.wanted.subject != "orders"
         return amount if is_optional and is_blank(values.get(amount)) else ""
 
-    def _unusable(self, reasons: Mapping[str, int]) -> Question | None:
-        """Explain why no row is usable. `reasons` holds the first line for each reason."""
-        name = self.wanted.amount if self.wanted.amount in reasons else "sku"
-        if skips := [reason for reason in reasons if reason not in self.wanted.needed]:
-            if "direction" in self.wanted.all:  # The user chose to skip every line.
-                return None
-            label = self.heading_for("tracked") or self.heading_for("untracked")
-            text = (
-                f"nothing can be imported: the file has only lines {' and '.join(sorted(skips))} "
-                f"(see line {reasons[skips[0]]})"
-            )
-            text += f" and lines without a value for {name}" if name in reasons else ""
-            return Question("column", label, text, (ignore(label),) if label else ())
-        label = self.heading_for(name)
-        where = f" in column {label!r:.60}" if label else ""
-        text = f"nothing can be imported: no line has a {'SKU' if name == 'sku' else 'quantity'}"
-        text += f"{where}; fill it in, in the file or in the system that exported it"
-        if isinstance(self.options.columns, Sequence):
-            return Question("missing_column", name, text)
-        columns = self.find_columns(self.headings) if self.is_json else self.columns
-        answers = choices(name, self.headings, columns, self._sample())
-        return Question("missing_column", name, text, tuple(answers))
-
     def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
-        """Return the heading of an unused column or a column of barcodes that holds at least
-        `least` of these SKUs, or an empty string. This reads the whole file.
-
-        A short number may be a row number or a price that happens to equal a SKU. It counts only
-        if `short_ids` is true, and only in a column of ids that does not number the rows.
-        """
-        found: set[tuple[str, str]] = set()
-        ids: dict[str, list[int]] = {}
-        for row in self.source(self.heading_line, len(self.headings)):
-            headings, columns, cells = self.headings, self.columns, row.cells
-            if self.is_json:
-                reader = self._reader_of(tuple(cells))
-                headings, columns, cells = reader.headings, reader.columns, [*cells.values()]
-            for at in (*columns.unused, *columns.cells.get("barcode", ())):
-                cell = cells[at] if at < len(cells) else ""
-                code = clean(str(cell)) if type(cell) in (str, int) else ""
-                if len(code) > 3 or not code.isdecimal():
-                    if code in skus:
-                        found.add((label_of(headings, at), code))
-                elif short_ids and _ID.search(heading_of(headings[at])):
-                    ids.setdefault(label_of(headings, at), []).append(int(code))
-        for label, numbers in ids.items():
-            if sorted(numbers) != [*range(min(numbers), max(numbers) + 1)]:
-                found.update((label, str(each)) for each in numbers if str(each) in skus)
-        counts = Counter(label for label, _ in sorted(found)).most_common(1)
-        return counts[0][0] if counts and counts[0][1] >= least else ""
+        """Return the heading of a likelier column of SKUs. A given layout leaves no such doubt."""
+        return ""
 
     def _clean(self, values: dict[str, Any]) -> None:
         """Strip padding from text values, and drop a placeholder location such as `N/A`."""
@@ -514,15 +494,30 @@ class Table:
         if location is not None and location not in self.locations and is_blank(location):
             del values["location"]
 
-    def find_columns(self, headings: Sequence[str]) -> Columns:
-        """Identify the columns from `headings`. Raises InvalidRequest if they are ambiguous."""
-        given = self.options.columns if isinstance(self.options.columns, Mapping) else {}
-        create = self.options.create is True
-        return find_columns(headings, self.wanted, given, self.locations, create=create)
+    def role_of(self, key: str) -> str:
+        """Return the role of a JSON key, or "". Objects often omit distinv's optional keys."""
+        roles = self.layout.columns
+        is_own = key in self.wanted.all and key not in roles.values()
+        return roles.get(key.strip(), key if is_own else "")
+
+    def is_nested(self, key: str) -> bool:
+        """Return whether the keys of the JSON object under `key` are columns of their own."""
+        return any(label.startswith(f"{key}.") for label in self.layout.columns)
+
+    def _json_reader(self, keys: Sequence[str]) -> RowReader:
+        known = {*positions_of(self.layout.columns, keys).values()}
+        new = {at: self.role_of(key) for at, key in enumerate(keys) if at not in known}
+        own = {role: role for role in new.values() if role}
+        self.layout = evolve(self.layout, columns={**self.layout.columns, **own})
+        reader = RowReader(keys, self.layout, self.wanted)
+        reader.columns = evolve(reader.columns, unused=tuple([at for at in new if not new[at]]))
+        return reader
 
     @property
     def _reader(self) -> RowReader:
-        return RowReader(self.headings, self.columns)
+        reader = RowReader(self.headings, self.layout, self.wanted)
+        reader.columns = self.columns
+        return reader
 
     def _reader_of(self, names: tuple[str, ...]) -> RowReader:
         reader = self._readers.get(names)
@@ -537,8 +532,7 @@ class Table:
                 )
             if len(self._readers) == _READERS_MAX:
                 self._readers.clear()
-            reader = self._readers[names] = RowReader(headings, self.find_columns(headings))
-            reader.missing = reader.columns.missing(self.wanted)
+            reader = self._readers[names] = self._json_reader(headings)
             self._has_plain_keys &= reader.is_plain
             labels = {name: headings[at] for name, (at, *_) in reader.columns.cells.items()}
             for location, (at, *_) in reader.columns.by_location.items():

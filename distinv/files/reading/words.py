@@ -47,19 +47,3 @@ STOCKLESS = words_of(
     virtual download dienstleistung servicio servizio dienst prestation usluga"""
 )
 """Types of products whose stock is not tracked, without accents."""
-
-INWARD = words_of(
-    """+ in inbound incoming inward inflow stockin goodsin receipt receive received purchase add
-    added addition increase plus restock zugang eingang wareneingang ein einlagerung entree
-    reception achat entrada ingreso compra entrata carico inkomend ontvangst bij przyjecie przychod
-    inleverans"""
-)
-"""Directions that add to the stock, without accents."""
-OUTWARD = words_of(
-    """- − out outbound outgoing outward outflow stockout goodsout issue issued sale sold remove
-    removed removal decrease minus subtract withdrawal writeoff abgang ausgang warenausgang aus
-    auslagerung entnahme verkauf sortie vente salida egreso venta uscita scarico vendita uit
-    uitgaand uitgifte af verkoop saida wydanie rozchod utleverans consume consumed consumption usage
-    taken shrinkage verbrauch schwund consommation consumo verbruik"""
-)
-"""Directions that take from the stock, without accents."""

@@ -4,18 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from attrs import Factory, evolve, frozen
+from attrs import evolve
 
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer, asking
-from distinv.files.suggesting.headings import (
-    GROUPS,
+from distinv.files.reading.columns import (
     HEADING_CHARS,
+    SEVERAL,
+    Columns,
+    Wanted,
+    columns_of,
+    heading_of,
+    label_of,
+    positions_of,
+)
+from distinv.files.suggesting.headings import (
+    CHANGES,
+    GROUPS,
     KNOWN,
     LOTS,
     NO_LOCATION,
     OTHER_COLUMNS,
-    heading_of,
     matches,
     without_unit,
 )
@@ -23,91 +32,7 @@ from distinv.files.suggesting.places import existing_place
 from distinv.files.suggesting.statuses import meaning_of_flag
 from distinv.files.suggesting.systems import System, systems
 from distinv.files.suggesting.topics import topic_of
-from distinv.model import Answer, Question
-
-SEVERAL = ("status", "cancelled", "barcode")
-"""Columns that a file may have several of. All of them are read."""
-_MODIFIERS = {
-    "changes": ("direction", "pack_size", "subtract"),
-    "stock": ("tracked", "untracked", "pack_size"),
-    "orders": ("pack_size",),
-}
-
-
-@frozen
-class Wanted:
-    """The required and optional columns for one kind of import."""
-
-    needed: tuple[str, ...]
-    allowed: tuple[str, ...]
-    subject: str
-    """Subject of the file: `stock` (also used for items), `orders` or `changes`."""
-
-    @property
-    def amount(self) -> str:
-        """Name of the quantity column, or empty if this kind of import has none."""
-        return next((name for name in ("quantity", "on_hand") if name in self.needed), "")
-
-    @property
-    def all(self) -> tuple[str, ...]:
-        """All columns, including those that only modify another. See `corrections`."""
-        modifiers = _MODIFIERS[self.subject] if self.amount else ()
-        return *self.needed, *self.allowed, *modifiers, "variant"
-
-
-@frozen
-class Columns:
-    """Positions of the recognized columns in a row, counted from 0."""
-
-    cells: Mapping[str, tuple[int, ...]] = Factory(dict)
-    """Maps each column name to the positions that may hold its value. The first non-empty cell
-    wins, except for the columns in `SEVERAL`.
-    """
-    by_location: Mapping[str, tuple[int, ...]] = Factory(dict)
-    """Cell positions by location, for files with one column per location."""
-    unused: tuple[int, ...] = ()
-    """The columns that have no meaning, except those that the user chose to ignore."""
-    system: System | None = None
-    mapped: frozenset[str] = frozenset()
-    """Names of the columns that the user chose."""
-    has_lots: bool = False
-    """Whether several lines for the same level are added up."""
-    guesses_locations: bool = False
-    """Whether the location column was only guessed from its heading. It might contain shelf
-    names.
-    """
-
-    def missing(self, wanted: Wanted) -> list[str]:
-        """Return the required columns that were not found."""
-        found = {
-            *self.cells,
-            wanted.amount if self.by_location or "subtract" in self.mapped else "",
-        }
-        return [name for name in wanted.needed if name not in found]
-
-    def satisfies(self, wanted: Wanted) -> bool:
-        return not self.missing(wanted)
-
-
-def label_of(headings: Sequence[object], at: int) -> str:
-    """Return the name by which a mapping selects a column: its heading, or else `column N`."""
-    heading = str(headings[at]).strip()
-    return heading if heading and headings.index(headings[at]) == at else f"column {at + 1}"
-
-
-def position_of(label: str, headings: Sequence[object]) -> int | None:
-    """Return the position of the column that a mapping selects with `label`, or None."""
-    texts = [str(each).strip() for each in headings]
-    if label.strip() in texts:
-        return texts.index(label.strip())
-    names = [heading_of(each) for each in texts]
-    if heading_of(label) in names:
-        return names.index(heading_of(label))
-    return next((at for at in range(len(texts)) if label_of(headings, at) == label), None)
-
-
-def ignore(label: str) -> Answer:
-    return answer("ignore the column", columns={label: ""})
+from distinv.model import Question
 
 
 def competition(column: str, labels: Sequence[str], detail: str = "") -> Question:
@@ -133,17 +58,14 @@ def find_columns(
     Raises AnswerNeeded if two headings match the same column, or if it is unclear whether a
     heading names a location.
     """
-    explicit = _resolve_mapping(headings, wanted, given)
-    chosen = Columns(
-        {
-            column: tuple([at for at, meaning in explicit.items() if meaning == column])
-            for column in explicit.values()
-            if column and "@" not in column
-        },
-        {meaning.partition("@")[2]: (at,) for at, meaning in explicit.items() if "@" in meaning},
-        tuple([at for at in range(len(headings)) if at not in explicit]),
-        mapped=frozenset(meaning.partition("@")[0] for meaning in explicit.values()),
-    )
+    explicit = {at: given[label] for label, at in positions_of(given, headings).items()}
+    unused = tuple([at for at in range(len(headings)) if at not in explicit])
+    chosen = evolve(columns_of(explicit, wanted), unused=unused)
+    if any(each[1:] or wanted.amount in chosen.cells for each in chosen.by_location.values()):
+        raise InvalidRequest(
+            "two columns are mapped to the stock of the same location; map only one column to "
+            "each location"
+        )
     system = system_of(headings)
     if system is not None and system.subject == wanted.subject:
         columns = _add_system(chosen, headings, wanted, system, locations)
@@ -156,34 +78,6 @@ def system_of(headings: Sequence[object]) -> System | None:
     """Return the shop system that wrote these headings, or None."""
     names = {heading_of(each) for each in headings}
     return next((system for system in systems() if system.wrote(names)), None)
-
-
-def _resolve_mapping(
-    headings: Sequence[object], wanted: Wanted, given: Mapping[str, str]
-) -> dict[int, str]:
-    """Resolve the user's column mapping to cell positions.
-
-    Raises InvalidRequest if it is invalid.
-    """
-    explicit: dict[int, str] = {}
-    for heading, meaning in given.items():
-        at = position_of(heading, headings)
-        if at is None:
-            # This row may be a title rather than the heading row. `detection` reports any headings
-            # that are never found.
-            continue
-        column, _, location = meaning.partition("@")
-        if column not in ("", *wanted.all) or ("@" in meaning and column != wanted.amount):
-            names = ", ".join(wanted.all)
-            raise InvalidRequest(f"cannot map a column to {meaning!r:.60}; choose one of: {names}")
-        explicit[at] = meaning if location else column
-    located = [meaning for meaning in explicit.values() if "@" in meaning]
-    if len(set(located)) < len(located) or (located and wanted.amount in explicit.values()):
-        raise InvalidRequest(
-            "two columns are mapped to the stock of the same location; map only one column to "
-            "each location"
-        )
-    return explicit
 
 
 def _rest(free: Iterable[int], *used: Mapping[str, tuple[int, ...]]) -> tuple[int, ...]:
@@ -209,7 +103,7 @@ def _add_known(
         by_location = _locations(headings, free, locations, create=create)
     questions = []
     for column in wanted.all:
-        if column == "variant" or (column in cells and column not in SEVERAL):
+        if column in ("variant", "lot") or (column in cells and column not in SEVERAL):
             continue
         if by_location and column in (wanted.amount, "location"):
             continue
@@ -217,7 +111,8 @@ def _add_known(
         found = _find(column, headings, free)
         if column == "on_hand" and not found:
             # The last heading may also hold yes or no, so any other quantity is preferred.
-            found = _find("quantity", headings, free) or [
+            levels = [at for at in free if without_unit(headings[at]) not in CHANGES]
+            found = _find("quantity", headings, levels) or [
                 at for at in free if str(headings[at]).strip().casefold() == "auf lager"
             ]
         if len(found) > 1 and column == "reorder_point" and wanted.amount:
@@ -354,13 +249,17 @@ def _add_system(
     if by_location:
         cells.pop("location", None)
     used = {name: positions for name, positions in cells.items() if name in wanted.all}
-    facts: dict[str, tuple[int, ...]] = {
-        name: cells[name] for name in ("type", "translation") if name in cells
-    }
-    unused = _rest(chosen.unused, used, facts, by_location)
-    if facts and "on_hand" in cells:  # The quantity shows whether a parent is an item.
-        facts["on_hand"] = cells["on_hand"]
-    return Columns(used | facts, by_location, unused, system, chosen.mapped, system.has_lots)
+    labels = {name: [label_of(headings, at) for at in each] for name, each in cells.items()}
+    facts = {name: each for name, each in cells.items() if name not in KNOWN}
+    return evolve(
+        chosen,
+        cells=used,
+        by_location=by_location,
+        unused=_rest(chosen.unused, used, facts, by_location),
+        system=system,
+        has_lots=system.has_lots,
+        skip=tuple(system.rules(labels, has_amount=bool(wanted.amount))),
+    )
 
 
 def _system_locations(

@@ -12,7 +12,7 @@ from functools import lru_cache
 
 from attrs import Factory, define
 
-from distinv.files.reading.cell_formats import is_blank
+from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.corrections import is_negative
 from distinv.files.suggesting.topics import Topic, names_variant
 
@@ -20,13 +20,6 @@ VALUES_MAX = 40
 """Maximum number of distinct values that are counted in one column."""
 _QUANTITY_TOPICS = ("reversal", "count", "pack", "outflow", "quantity", "place", "")
 DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?)(?:$|[ T])")
-_NUMBER = re.compile(r"\s*'?([+-]?[0-9]{1,9}(?:[.,][0-9]{1,9})?)\s*")
-
-
-def number_of(text: str) -> float | None:
-    """Return the approximate value of a number. It is compared, but never imported."""
-    found = _NUMBER.fullmatch(text)
-    return None if found is None else float(found[1].replace(",", "."))
 
 
 @define

@@ -1,139 +1,92 @@
-"""Detect the format, encoding and columns of a file."""
+"""Suggest a layout for a file: its format, its heading row and the roles of its columns."""
 
 from __future__ import annotations
 
-import hashlib
-import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from functools import lru_cache
-from itertools import islice, takewhile
+from collections.abc import Mapping, Sequence
+from itertools import islice, pairwise
 from pathlib import Path
-from typing import get_args
 
 from attrs import evolve
 
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.export.exporting import is_exported
 from distinv.files.parsing.cells import (
-    COLUMNS_MAX,
-    SEPARATORS,
     CellRow,
     Rows,
-    check_separator,
-    csv_rows,
 )
-from distinv.files.parsing.encodings import Content, inspect_file
-from distinv.files.parsing.json_cells import json_rows
-from distinv.files.parsing.workbook import sheets
+from distinv.files.parsing.encodings import inspect_file
 from distinv.files.questions import answer, asking
-from distinv.files.reading.cell_formats import folded
-from distinv.files.reading.corrections import direction_of
+from distinv.files.reading.cell_formats import number_of
+from distinv.files.reading.columns import (
+    Columns,
+    Wanted,
+    heading_of,
+    label_of,
+    labels_of,
+    positions_of,
+)
+from distinv.files.reading.opening import (
+    HEADING_ROWS,
+    above_headings,
+    candidates_of,
+    check_one_sheet,
+    finish_opening,
+    format_of,
+    headings_in,
+)
 from distinv.files.reading.table import ReadingOptions, Table
-from distinv.files.suggesting.columns import Columns, Wanted, label_of, position_of
-from distinv.files.suggesting.headings import SCANNER_HEADINGS, heading_of, matches
+from distinv.files.suggesting.guessed_table import GuessedTable
+from distinv.files.suggesting.headings import SCANNER_HEADINGS, direction_of, matches
 from distinv.files.suggesting.missing_columns import is_number, missing_questions
 from distinv.files.suggesting.places import (
     labeled_place,
-    mentions_place,
-    mentions_stock,
     resembles,
     sheet_place,
 )
 from distinv.files.suggesting.topics import topic_of
-from distinv.model import MAIN, Question, StatusMeaning
+from distinv.layout import IGNORE, Layout
+from distinv.model import MAIN, Question
 
-FORMATS = ("csv", "json", "jsonl", "xlsx")
-HEADING_ROWS = 20
-"""Number of rows at the top of a file that are searched for the headings."""
+_NUMBERED = ("shelf", "regal", "user", "device", "scanner", "symbology")
+"""Headings in a file of scans whose numbers are names."""
+_QUANTITY = re.compile(r"([+-]?[0-9]{1,5})(?:[.,][0-9]+)?(?: ?[^\W\d]+)?")
 _DEFAULT_SHEET = re.compile(r"(Sheet|[^\W\d]+ *1)?")
 
 
-def check_options(options: ReadingOptions) -> None:
-    """Raise InvalidRequest if an option has an invalid value."""
-    if options.format is not None and options.format not in FORMATS:
-        raise InvalidRequest(
-            f"format must be one of {', '.join(FORMATS)}, not {options.format!r:.60}"
-        )
-    check_separator(options.separator)
-    if options.decimal not in (None, ".", ","):
-        raise InvalidRequest(f"decimal must be '.' or ',', not {options.decimal!r:.60}")
-    meanings = " or ".join(get_args(StatusMeaning))
-    if not isinstance(options.statuses, Mapping | None):
-        raise InvalidRequest(f"statuses must map each status to {meanings}")
-    for status, meaning in (options.statuses or {}).items():
-        if not isinstance(status, str) or meaning not in get_args(StatusMeaning):
-            raise InvalidRequest(
-                f"the status {status!r:.60} must mean {meanings}, not {meaning!r:.60}"
-            )
-
-
 def open_table(
-    path: Path, wanted: Wanted, purpose: str, options: ReadingOptions, locations: Sequence[str]
-) -> Table:
-    """Detect the format and columns of a file, and return it as a `Table`.
+    path: Path,
+    wanted: Wanted,
+    purpose: str,
+    options: ReadingOptions,
+    locations: Sequence[str],
+    *,
+    is_draft: bool = False,
+) -> GuessedTable:
+    """Suggest a layout for a file, and return the table that reads by it.
 
-    `purpose` is included in the file's digest. Raises InvalidRequest if detection fails.
+    `purpose` is included in the file's digest. Raises InvalidRequest if no layout is evident. A
+    draft may lack columns, and takes the first answer to each question about them.
     """
     content = inspect_file(path, purpose, options.encoding)
-    format = _format_of(path, content, options.format)
-    if format == "json":
-
-        @lru_cache(COLUMNS_MAX)
-        def meaning_of(key: str) -> str:
-            return next(iter(table.find_columns([key]).cells), "")
-
-        table = Table(wanted, options, locations, json_rows(path, content.encoding, meaning_of))
-        if wanted.amount:
-            table.source = _with_nested_stock(table.source, options)
-        table.is_json = table.is_literal = True
-    else:
-        candidates = _candidates(path, content, options)
-        headed = _with_headings(candidates, wanted, options, locations, content.encoding)
-        table = headed or _without_headings(candidates, wanted, options, locations)
-    table.kind = purpose.partition(" ")[0]
-    if table.is_json:  # An export of no rows is an empty file with a summary beside it.
-        table.may_be_empty = not content.start and os.path.isfile(f"{path}.json")
-    else:
-        is_own = table.is_export or is_exported(table.headings, is_workbook=True)
-        table.may_be_empty = is_own or table.headings[-1] == "problem"
-    if not table.is_json and "location" in wanted.all:
-        sheet = next(name for name, rows in candidates.items() if rows is table.source)
-        _find_location(table, "" if content.encoding else sheet)
+    format = format_of(path, content, options.format)
+    layout = Layout.from_dict({"kind": purpose.partition(" ")[0], "format": format, "columns": {}})
+    table = GuessedTable(layout, wanted, options, locations, lambda *_: iter(()), is_draft=is_draft)
+    name = ""
+    if not table.is_json:
+        candidates = candidates_of(path, content, options)
+        table = _with_headings(candidates, table) or _without_headings(candidates, table)
+        name = next(name for name, rows in candidates.items() if rows is table.source)
+    finish_opening(table, path, content, name)
+    if not table.is_json and "location" in wanted.all and not table.location:
+        _find_location(table, "" if content.encoding else name)
     if table.kind == "adjust" and not table.is_json and not table.is_listed:
         _find_direction(table)
-    table.digest = content.digest[:16]
-    if table.sheet:
-        table.digest = hashlib.sha256(f"{content.digest} {table.sheet}".encode()).hexdigest()[:16]
-    if content.note:
-        table.notes.append(content.note)
+    table.layout = table.suggest(table.headings, table.columns)
+    if "lot" in table.columns.cells or options.repeated_lines == "add":
+        table.columns = evolve(table.columns, has_lots=True)
     if table.columns.system is not None:
         table.notes.append(f"read as {table.columns.system.name}")
-    if table.has_scans:
-        table.notes.append("each line was read as a barcode scan with a quantity of 1")
     return table
-
-
-def _with_nested_stock(source: Rows, options: ReadingOptions) -> Rows:
-    """Turn `{"stock": {"north": 1}}` into `{"stock.north": 1}`, and likewise any mapped key."""
-    mapped = {label.rpartition(".")[0] for label in options.columns or ()}
-
-    def rows(heading: int, width: int) -> Iterator[CellRow]:
-        for row in source(heading, width):
-            if row.problem or dict not in map(type, row.cells.values()):
-                yield row
-                continue
-            pairs = []
-            for key, value in row.cells.items():
-                is_stock = key in mapped or mentions_stock(key) or mentions_place(key)
-                if type(value) is dict and is_stock and not matches("location", key):
-                    pairs += [(f"{key}.{name}", each) for name, each in value.items()]
-                else:
-                    pairs.append((key, value))
-            cells = dict(pairs)
-            yield CellRow(row.line, cells) if len(cells) == len(pairs) else row
-
-    return rows
 
 
 def _find_direction(table: Table) -> None:
@@ -161,74 +114,21 @@ def _has_directions(table: Table, at: int) -> bool:
     return {"in", "out"} <= {*directions.values()}
 
 
-_JSON = re.compile(r"\s*(\[\s*)?\{\s*\"|\s*\[\s*\]")
-_MARKUP = re.compile(r"\s*<(!doctype|html|table|\?xml|meta|head)", re.IGNORECASE)
-
-
-def _format_of(path: Path, content: Content, given: str | None) -> str:
-    """Return `csv`, `json` or `xlsx`, based on the `given` format, content and file name."""
-    if not content.encoding:
-        if given not in (None, "xlsx"):
-            raise InvalidRequest(
-                f"{str(path)!r} is a spreadsheet, not {given}; omit the format or use xlsx"
-            )
-        return "xlsx"
-    if given == "xlsx":
-        raise InvalidRequest(
-            f"{str(path)!r} is a text file, not a spreadsheet; omit the format to have it detected"
-        )
-    if given is not None:
-        return "csv" if given == "csv" else "json"
-    start = content.start
-    if _MARKUP.match(start):
-        raise InvalidRequest(
-            f"{str(path)!r} contains a web page or XML; open it in a spreadsheet program and "
-            "save it as xlsx or CSV UTF-8"
-        )
-    if path.suffix.lower() in (".json", ".jsonl", ".ndjson") or _JSON.match(start):
-        return "json"
-    return "csv"
-
-
-def _candidates(path: Path, content: Content, options: ReadingOptions) -> dict[str, Rows]:
-    """Return the candidate row sources for a file: one per separator, or one per sheet."""
-    if not content.encoding:
-        return sheets(path, options.sheet)
-    separators = options.separator or SEPARATORS
-    marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
-    if marked is not None and options.separator is None:
-        separators = marked[1]
-    return {each: csv_rows(path, content.encoding, each) for each in separators}
-
-
-def _with_headings(
-    candidates: Mapping[str, Rows],
-    wanted: Wanted,
-    options: ReadingOptions,
-    locations: Sequence[str],
-    encoding: str,
-) -> Table | None:
+def _with_headings(candidates: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable | None:
     """Return the table whose heading row matches the most columns, or None if no row qualifies."""
+    wanted, options = blank.wanted, blank.options
     if isinstance(options.columns, Sequence):
         return None
-    # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some cells, so
-    # the values in such a file must not be taken literally.
-    marked = encoding not in ("utf-8", "")
-    best: Table | None = None
+    best: GuessedTable | None = None
     best_score = 0
-    matching: dict[str, None] = {}
+    matching: dict[str, GuessedTable] = {}
     problem: InvalidRequest | None = None
     problem_width = 0
-    scans: Table | None = None
+    scans: GuessedTable | None = None
     for name, rows in candidates.items():
         for row in islice(rows(0, 0), HEADING_ROWS):
-            headings = [str(cell) for cell in row.cells]
-            if len(headings) > COLUMNS_MAX:
-                raise InvalidRequest(
-                    f"line {row.line} has {len(headings)} cells, but a file can have at most "
-                    f"{COLUMNS_MAX} columns; remove the columns that you do not need"
-                )
-            table = Table(wanted, options, locations, rows, headings)
+            headings = headings_in(row)
+            table = evolve(blank, source=rows, headings=headings, heading_line=row.line)
             try:
                 table.columns = columns = table.find_columns(headings)
             except InvalidRequest as error:
@@ -237,36 +137,39 @@ def _with_headings(
                 continue
             found = len(columns.cells) + len(columns.by_location)
             if not columns.satisfies(wanted):
-                if scans is None and wanted.amount and _are_scans(headings, columns):
-                    scans, table.heading_line, table.has_scans = table, row.line, True
+                if scans is None and wanted.amount and _are_scans(table):
+                    scans, table.layout = table, evolve(table.layout, scans=True)
                 continue
-            matching[name] = None
+            matching.setdefault(name, table)
             if found > best_score:
                 best, best_score = table, found
-                table.heading_line = row.line
-                table.is_export = (
-                    row.quoted and is_exported(headings, is_workbook=not encoding) and not marked
-                )
-                has_native_headings = table.is_export or set(headings) <= set(wanted.all)
-                table.is_literal = row.quoted and has_native_headings and not marked
-                table.sheet = "" if name in SEPARATORS else name
-    if len(matching) > 1 and not matching.keys() <= set(SEPARATORS):
-        names = ", ".join(map(repr, matching))
-        text = f"more than one sheet can be imported ({names:.300})"
-        answers = [answer(f"import {name!r:.60}", sheet=name) for name in matching]
-        raise asking(Question("sheet", "", text, tuple(answers)))
+    if blank.layout.format == "xlsx":
+        check_one_sheet([*matching])
+    for first in matching.values():
+        if best and first.source is best.source:
+            _check_no_rows_between(first, best)
     best = best or scans
     # A title such as "Items" looks like the heading of a SKU column.
     if problem and best and sum(map(bool, best.headings)) == 1 < problem_width:
         raise problem
     if best is not None and isinstance(options.columns, Mapping):
         for heading in options.columns:
-            if position_of(heading, best.headings) is None:
+            if not positions_of([heading], best.headings):
                 names = ", ".join(map(repr, filter(None, best.headings)))
                 raise InvalidRequest(
                     f"the file has no column {heading!r:.60}; its headings are {names:.500}"
                 )
     return best
+
+
+def _check_no_rows_between(first: Table, second: Table) -> None:
+    """Raise InvalidRequest if the upper of two heading rows has data of its own."""
+    for row in first.cell_rows():
+        if row.line >= second.heading_line:
+            return
+        has_data = any(map(is_number, row.cells)) or not first.wanted.amount
+        if has_data and _width(row) > 1 and len(first.meanings) > 1:
+            raise above_headings(row.line, second.heading_line)
 
 
 def _width(row: CellRow) -> int:
@@ -279,25 +182,14 @@ def _in_line(line: int, error: InvalidRequest) -> InvalidRequest:
     return asking(*[evolve(each, text=f"line {line}: {each.text}") for each in error.questions])
 
 
-def _find_location(table: Table, sheet: str) -> None:
-    """Use the location after which the sheet is named.
-
-    Raises AnswerNeeded if the sheet's name or a title only mentions a location, or names one that
-    does not exist.
-    """
+def _find_location(table: GuessedTable, sheet: str) -> None:
+    """Raise AnswerNeeded if the sheet's name or a title mentions a location."""
     columns, amount = table.columns, table.wanted.amount
-    similar = [name for name in table.locations if sheet and folded(name) == folded(sheet)]
-    if similar:
-        table.location = sheet if sheet in similar else similar[0]
-        if "location" not in columns.cells and not columns.by_location:
-            table.notes.append(f"the sheet's name was read as the location {table.location!r}")
-        return
     is_placed = "location" in columns.cells or table.kind == "count"
     if is_placed or table.is_listed or amount not in columns.cells:
         return
-    titles = takewhile(lambda row: row.line < table.heading_line, table.source(0, 0))
     texts = [("the sheet's name", sheet)]
-    for row in titles:
+    for row in table.above:
         cells = [text for cell in row.cells if (text := str(cell).strip())]
         texts.append((f"line {row.line}", ": ".join(cells)[:500]))
     table.has_title = len(texts) > 1 or not _DEFAULT_SHEET.fullmatch(sheet)
@@ -312,6 +204,9 @@ def _find_location(table: Table, sheet: str) -> None:
             if text == sheet and (table.kind == "set" or {*table.locations} - {MAIN}):
                 names = [sheet_place(sheet)]
         if names := [name for name in names if any(map(str.isalpha, name))]:
+            if table.is_draft:
+                table.layout = evolve(table.layout, location=max(names, key=len))
+                return
             label = label_of(table.headings, columns.cells[amount][0])
             answers = [
                 answer(f"book every line at {name!r}", columns={label: f"{amount}@{name}"})
@@ -327,17 +222,13 @@ def _spaced(text: str) -> str:
     return f" {' '.join(map(heading_of, words))} "
 
 
-def _without_headings(
-    candidates: Mapping[str, Rows],
-    wanted: Wanted,
-    options: ReadingOptions,
-    locations: Sequence[str],
-) -> Table:
+def _without_headings(candidates: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable:
     """Return the table for a file without headings.
 
     The user must have listed the columns, or the file must contain barcode scans. Otherwise this
     raises InvalidRequest.
     """
+    wanted, options = blank.wanted, blank.options
     first = {name: next(rows(0, 0), None) for name, rows in candidates.items()}
     filled = {name: row for name, row in first.items() if row is not None}
     if not filled:
@@ -350,8 +241,9 @@ def _without_headings(
     if not isinstance(listed, Sequence):
         filled_cells = [cell.strip() for cell in cells if cell.strip()]
         if len(filled_cells) != 1 or not re.fullmatch(r"\d{6,}", filled_cells[0]):
-            raise _no_headings(candidates, wanted, options, locations)
+            return _likeliest(candidates, blank)
         listed = ("sku",)
+    listed = ["" if name == IGNORE else name for name in listed]
     unknown = [name for name in listed if name not in ("", *wanted.all)]
     if unknown or "sku" not in listed:
         raise InvalidRequest(
@@ -361,34 +253,44 @@ def _without_headings(
     named = {name: (at,) for at, name in enumerate(listed) if name}
     unused = tuple([at for at, name in enumerate(listed) if not name])
     headings = [name or f"column {number}" for number, name in enumerate(listed, 1)]
-    table = Table(
-        wanted, options, locations, candidates[widest], headings, Columns(named, {}, unused)
+    scans = wanted.amount != "" and wanted.amount not in listed
+    return evolve(
+        blank,
+        layout=evolve(blank.layout, heading_row=0, scans=scans),
+        source=candidates[widest],
+        headings=headings,
+        columns=Columns(named, {}, unused),
     )
-    table.has_scans = wanted.amount != "" and wanted.amount not in listed
-    table.is_listed = not table.has_scans
-    return table
 
 
-def _are_scans(headings: Sequence[str], columns: Columns) -> bool:
+def _are_scans(table: Table) -> bool:
     """Return whether the table has only a SKU column and scanner metadata, but no quantities."""
-    rest = {heading_of(headings[at]) for at in columns.unused}
-    return set(columns.cells) == {"sku"} and rest <= SCANNER_HEADINGS
+    rest = {at: heading_of(table.headings[at]) for at in table.columns.unused}
+    if set(table.columns.cells) != {"sku"} or not {*rest.values()} <= SCANNER_HEADINGS:
+        return False
+    return not any(_has_quantities(table, at) for at in rest if rest[at] not in _NUMBERED)
 
 
-def _no_headings(
-    candidates: Mapping[str, Rows],
-    wanted: Wanted,
-    options: ReadingOptions,
-    locations: Sequence[str],
-) -> InvalidRequest:
+def _has_quantities(table: Table, at: int) -> bool:
+    """Return whether a column has numbers that are neither timestamps nor line numbers."""
+    cells = (str(row.cells[at]) for row in table.cell_rows() if at < len(row.cells))
+    found = (_QUANTITY.fullmatch(cell.strip()) for cell in cells)
+    numbers = [int(each[1]) for each in found if each]
+    return 0 < len(numbers) < 3 or any(one + 1 != other for one, other in pairwise(numbers))
+
+
+def _likeliest(candidates: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable:
     """Find the row that most likely holds the headings, and ask for the columns that it lacks."""
-    tops = [[*islice(rows(0, 0), 2 * HEADING_ROWS)] for rows in candidates.values()]
-    rows = max(tops, key=lambda top: (sum([_width(row) > 1 for row in top]), sum(map(_width, top))))
+    wanted, options = blank.wanted, blank.options
+    tops = [(each, [*islice(each(0, 0), 2 * HEADING_ROWS)]) for each in candidates.values()]
+    source, rows = max(
+        tops, key=lambda top: (sum([_width(row) > 1 for row in top[1]]), sum(map(_width, top[1])))
+    )
     widest = max(map(_width, rows))
     ranked = []
     for at, row in enumerate(rows[:HEADING_ROWS]):
         known = sum(any(matches(name, cell) for cell in row.cells) for name in wanted.needed)
-        known += sum(position_of(label, row.cells) is not None for label in options.columns or ())
+        known += len(positions_of(options.columns or (), row.cells))
         # A title is narrower than the table, and unlike a heading is not followed by numbers.
         follow = [any(map(is_number, each.cells)) for each in rows[at + 1 : at + 3]]
         has_text = not any(map(is_number, row.cells))
@@ -397,8 +299,15 @@ def _no_headings(
     at = -max(ranked)[-1]
     headings = [str(cell) for cell in rows[at].cells]
     try:
-        columns = Table(wanted, options, locations, lambda *_: iter(())).find_columns(headings)
+        columns = blank.find_columns(headings)
     except InvalidRequest as error:
-        return _in_line(rows[at].line, error)
-    below = [row.cells for row in rows[at + 1 :]]
-    return asking(*missing_questions(rows[at].line, headings, columns, wanted, below, locations))
+        raise _in_line(rows[at].line, error) from None
+    line, below = rows[at].line, [row.cells for row in rows[at + 1 :]]
+    if not blank.is_draft:
+        raise asking(*missing_questions(line, headings, columns, wanted, below, blank.locations))
+    if not columns.cells and any(number_of(each) is not None for each in headings):
+        line, headings = 0, labels_of([""] * len(headings))
+    layout = evolve(blank.layout, heading_row=line)
+    return evolve(
+        blank, layout=layout, source=source, headings=headings, columns=columns, heading_line=line
+    )

@@ -17,12 +17,13 @@ from typing import Any
 from attrs import define, evolve
 
 from distinv.files.questions import answer
-from distinv.files.reading.cell_formats import folded, is_blank, is_total
-from distinv.files.reading.corrections import direction_of, flag_of, is_negative
+from distinv.files.reading.cell_formats import folded, is_blank, is_total, number_of
+from distinv.files.reading.columns import Columns, Wanted, heading_of, ignore, label_of
+from distinv.files.reading.corrections import flag_of, is_negative
 from distinv.files.reading.words import STOCKLESS
-from distinv.files.suggesting.columns import Columns, Wanted, competition, ignore, label_of
-from distinv.files.suggesting.contents import Chunk, Contents, number_of
-from distinv.files.suggesting.headings import LOTS, heading_of, matches
+from distinv.files.suggesting.columns import competition
+from distinv.files.suggesting.contents import Chunk, Contents
+from distinv.files.suggesting.headings import LOTS, direction_of, matches
 from distinv.files.suggesting.places import (
     ends_in_place,
     existing_place,

@@ -3,29 +3,10 @@
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Sequence
-from functools import lru_cache
 
+from distinv.files.reading.columns import HEADING_CHARS, heading_of
 from distinv.files.reading.words import PIECES, words_of
-
-_OTHER = re.compile(r"[\W_]+")
-HEADING_CHARS = 500
-"""Number of characters of a heading that are examined. This limits run time and cache size."""
-
-
-def heading_of(cell: object) -> str:
-    """Normalize a heading, so that `On hand`, `on_hand` and `ON-HAND:` compare equal."""
-    return _normalized(str(cell)[:HEADING_CHARS])
-
-
-@lru_cache(2_048)
-def _normalized(text: str) -> str:
-    if not text.isascii():
-        text = unicodedata.normalize("NFKD", text)
-        text = "".join([char for char in text if not unicodedata.combining(char)])
-    return _OTHER.sub("", text.casefold())
-
 
 _QUALIFIER = re.compile(r"[(\[]\s*([^\W\d_]+)\.?\s*[)\]]")
 
@@ -44,6 +25,11 @@ def without_unit(cell: object) -> str:
 _BARCODES = """ean ean13 eancode gtin gtin13 upc upccode barcode strichcode codebarres
     codigodebarras codiceabarre streepjescode kodkreskowy isbn"""
 
+CHANGES = words_of(
+    "change difference delta adjustment differenz ecart diferencia differenza verschil"
+)
+"""Headings of a quantity that is never the stock on hand."""
+
 KNOWN: dict[str, Sequence[str]] = {
     "sku": (
         "sku skucode itemsku productsku variantsku sellersku customsku ugs",
@@ -58,13 +44,12 @@ KNOWN: dict[str, Sequence[str]] = {
         "item itemid productid partid articleid artikelid",
     ),
     "quantity": (
-        """quantity qty quantityreceived receivedquantity qtyreceived receivedqty received
+        f"""quantity qty quantityreceived receivedquantity qtyreceived receivedqty received
         quantitydelivered deliveredquantity qtydelivered delivered quantityshipped
         qtyshipped units pieces pcs menge anzahl stuck stuckzahl stueck stueckzahl stk
         gelieferteremenge geliefert liefermenge quantite qte qtelivree quantitelivree
         cantidad cant unidades quantita qta aantal hoeveelheid quantidade qtd ilosc antal
-        change difference delta adjustment differenz ecart diferencia differenza verschil
-        productuomqty""",
+        productuomqty {" ".join(CHANGES)}""",
     ),
     "on_hand": (
         """onhand qtyonhand quantityonhand onhandqty onhandquantity stockonhand soh counted
@@ -177,3 +162,27 @@ OTHER_COLUMNS = frozenset().union(
 def matches(column: str, heading: object, groups: int | None = None) -> bool:
     """Return whether `heading` is a heading of `column`, in one of its first `groups` groups."""
     return any(heading_of(heading) in group for group in GROUPS[column][:groups])
+
+
+INWARD = words_of(
+    """+ in inbound incoming inward inflow stockin goodsin receipt receive received purchase add
+    added addition increase plus restock zugang eingang wareneingang ein einlagerung entree
+    reception achat entrada ingreso compra entrata carico inkomend ontvangst bij przyjecie przychod
+    inleverans"""
+)
+"""Directions that add to the stock, without accents."""
+OUTWARD = words_of(
+    """- − out outbound outgoing outward outflow stockout goodsout issue issued sale sold remove
+    removed removal decrease minus subtract withdrawal writeoff abgang ausgang warenausgang aus
+    auslagerung entnahme verkauf sortie vente salida egreso venta uscita scarico vendita uit
+    uitgaand uitgifte af verkoop saida wydanie rozchod utleverans consume consumed consumption usage
+    taken shrinkage verbrauch schwund consommation consumo verbruik"""
+)
+"""Directions that take from the stock, without accents."""
+
+
+def direction_of(value: object) -> str | None:
+    """Return `in` or `out` for a known direction, or else None."""
+    text = str(value).strip()
+    word = {"1": "+", "+1": "+", "-1": "-"}.get(text) or heading_of(text) or text
+    return "in" if word in INWARD else "out" if word in OUTWARD else None

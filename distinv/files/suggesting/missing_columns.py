@@ -7,11 +7,12 @@ from collections.abc import Sequence
 from typing import Any
 
 from distinv.files.questions import answer
-from distinv.files.reading.cell_formats import is_blank
-from distinv.files.reading.corrections import direction_of, flag_of
-from distinv.files.suggesting.columns import Columns, Wanted, label_of, system_of
-from distinv.files.suggesting.contents import DATE, number_of
-from distinv.files.suggesting.headings import heading_of, matches
+from distinv.files.reading.cell_formats import is_blank, number_of
+from distinv.files.reading.columns import Columns, Wanted, heading_of, label_of
+from distinv.files.reading.corrections import flag_of
+from distinv.files.suggesting.columns import system_of
+from distinv.files.suggesting.contents import DATE
+from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.places import (
     mentions_place,
     mentions_stock,

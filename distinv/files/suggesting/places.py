@@ -8,8 +8,9 @@ from functools import lru_cache
 from itertools import pairwise
 
 from distinv.files.questions import answer
+from distinv.files.reading.columns import HEADING_CHARS, heading_of
 from distinv.files.reading.words import FRACTIONAL_UNITS, PACKS, PIECES, words_of
-from distinv.files.suggesting.headings import GROUPS, HEADING_CHARS, heading_of
+from distinv.files.suggesting.headings import GROUPS
 from distinv.files.suggesting.topics import PLACES, topic_of
 from distinv.model import MAIN, Answer
 

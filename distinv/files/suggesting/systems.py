@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import tomllib
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from importlib.resources import files
-from typing import Literal
+from typing import Any, Literal
 
 from attrs import field, frozen
 
 from distinv.errors import ConfigError
-from distinv.files.suggesting.headings import heading_of, matches
+from distinv.files.reading.columns import heading_of
+from distinv.files.suggesting.headings import matches
+from distinv.layout import SkipRule
 
 
 def _options(text: str | None) -> Sequence[str]:
@@ -37,8 +39,7 @@ class System:
     columns: Mapping[str, Sequence[str]] = field(converter=_columns)
     """Candidate headings for each column. The first non-empty cell is used.
 
-    Besides distinv's columns, there are `type` for the type of product, and `translation`, which
-    is filled in rows that only translate another row.
+    A name that is not a role stands for a column that only `skip` refers to.
     """
     subject: Literal["stock", "orders"] = "stock"
     ignored: Sequence[str] = field(default=None, converter=_options)
@@ -54,14 +55,28 @@ class System:
     """Format of the SKU cell: `SKU` (cell), `[SKU] Name` (brackets) or `SKU | Name` (bar)."""
     has_lots: bool = False
     """Whether several lines for the same level are added up."""
-    stockless: Sequence[str] = field(default=None, converter=_options)
-    """Types of products that never have stock."""
-    parents: Sequence[str] = field(default=None, converter=_options)
-    """Types of products that hold the stock of their variants if they have a quantity."""
-    untracked: Sequence[str] = field(default=None, converter=_options)
-    """Values of the `tracked` column that mean "no". If there are any, all others mean "yes"."""
-    no_quantity: Sequence[str] = field(default=None, converter=_options)
-    """Words in the quantity column of a product that has no stock level of its own."""
+    skip: Sequence[Mapping[str, Any]] = ()
+    """Rules like `SkipRule`, by column name. Only those with `items` apply to a list of items."""
+    confirmed: bool = True
+    """Whether the format was checked against its system. If not, it is only a suggestion."""
+
+    def rules(self, labels: Mapping[str, Sequence[str]], *, has_amount: bool) -> Iterator[SkipRule]:
+        """Yield the rules for a file. `labels` holds its headings for each column."""
+        for rule in self.skip:
+            parts = rule.get("when", {}), rule.get("unless", {})
+            # A column that the file lacks is empty, but that alone is no reason to skip a row.
+            needed = {name for part in parts for name, words in part.items() if words}
+            when, unless = (
+                {
+                    label: tuple([word.strip() for word in words.split("|")])
+                    for name, words in part.items()
+                    for label in labels.get(name, ())
+                }
+                for part in parts
+            )
+            applies = (has_amount or rule.get("items")) and {*needed, *parts[1]} <= {*labels}
+            if applies and (when or unless):
+                yield SkipRule(when=when, unless=unless, reason=rule["reason"])
 
     def wrote(self, headings: Collection[str]) -> bool:
         """Return whether these normalized headings are those of this format."""

@@ -11,8 +11,9 @@ import re
 from functools import lru_cache
 from typing import Literal, TypeAlias
 
+from distinv.files.reading.columns import HEADING_CHARS, heading_of
 from distinv.files.reading.words import words_of
-from distinv.files.suggesting.headings import HEADING_CHARS, LOTS, heading_of, matches
+from distinv.files.suggesting.headings import LOTS, matches
 
 Topic: TypeAlias = Literal[
     "place", "money", "other", "reversal", "status", "tracking", "count", "pack", "outflow",

@@ -1,0 +1,359 @@
+"""Open a file by its layout: find its sheet and its headings, which may have moved."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import lru_cache, partial
+from itertools import islice, pairwise, takewhile
+from pathlib import Path
+from typing import Any, get_args
+
+from attrs import evolve
+
+from distinv.errors import AnswerNeeded, InvalidRequest
+from distinv.files.export.exporting import is_exported
+from distinv.files.parsing.cells import (
+    COLUMNS_MAX,
+    SEPARATORS,
+    CellRow,
+    Rows,
+    check_separator,
+    csv_rows,
+)
+from distinv.files.parsing.encodings import Content, inspect_file
+from distinv.files.parsing.json_cells import json_rows
+from distinv.files.parsing.workbook import sheets
+from distinv.files.questions import answer, asking
+from distinv.files.reading.cell_formats import folded, number_of
+from distinv.files.reading.columns import (
+    SEVERAL,
+    Wanted,
+    columns_of,
+    heading_of,
+    ignore,
+    labels_of,
+    positions_of,
+)
+from distinv.files.reading.table import ReadingOptions, RowReader, Table
+from distinv.layout import IGNORE, Layout
+from distinv.model import Question, StatusMeaning
+
+FORMATS = ("csv", "json", "jsonl", "xlsx")
+HEADING_ROWS = 20
+"""Number of rows at the top of a file that are searched for the headings."""
+
+
+def check_options(options: ReadingOptions) -> None:
+    """Raise InvalidRequest if an option has an invalid value."""
+    if options.format is not None and options.format not in FORMATS:
+        raise InvalidRequest(
+            f"format must be one of {', '.join(FORMATS)}, not {options.format!r:.60}"
+        )
+    check_separator(options.separator)
+    if options.decimal not in (None, ".", ","):
+        raise InvalidRequest(f"decimal must be '.' or ',', not {options.decimal!r:.60}")
+    meanings = " or ".join(get_args(StatusMeaning))
+    if not isinstance(options.statuses, Mapping | None):
+        raise InvalidRequest(f"statuses must map each status to {meanings}")
+    for status, meaning in (options.statuses or {}).items():
+        if not isinstance(status, str) or meaning not in get_args(StatusMeaning):
+            raise InvalidRequest(
+                f"the status {status!r:.60} must mean {meanings}, not {meaning!r:.60}"
+            )
+
+
+def open_by_layout(
+    layout: Layout,
+    path: Path,
+    wanted: Wanted,
+    purpose: str,
+    options: ReadingOptions,
+    locations: Sequence[str],
+) -> Table:
+    """Return a file as a `Table`. Raises AnswerNeeded if its headings are not the layout's.
+
+    The `options` override the layout, and `purpose` is included in the file's digest.
+    """
+    layout = _overridden(layout, options)
+    _check_layout(layout, wanted, purpose.partition(" ")[0])
+    options = evolve(options, statuses=layout.statuses, repeated_lines=layout.repeated_lines)
+    # A file that was saved again as UTF-8 would also pass for text in a legacy encoding.
+    is_detected = layout.encoding == "utf-8" or (layout.encoding and _charset(path) == "utf-8")
+    encoding = options.encoding or (None if is_detected else layout.encoding)
+    content = inspect_file(path, purpose, encoding)
+    format: Any = format_of(path, content, options.format)
+    if (
+        layout.format == "csv"
+        and content.encoding
+        and not (options.format or _JSON.match(content.start))
+    ):
+        format = "csv"
+    table = Table(evolve(layout, format=format), wanted, options, locations, lambda *_: iter(()))
+    name = "" if table.is_json else _find_headings(table, _sources(path, content, table))
+    table.columns = RowReader(table.headings, layout, wanted).columns
+    if table.is_json and "lot" in layout.columns.values():
+        table.columns = evolve(table.columns, has_lots=True)
+    finish_opening(table, path, content, name)
+    return table
+
+
+def _overridden(layout: Layout, options: ReadingOptions) -> Layout:
+    given, roles = options.columns or {}, dict(layout.columns)
+    if isinstance(given, Sequence):
+        given = dict(zip(labels_of([""] * len(given)), given, strict=True))
+        layout, roles = evolve(layout, heading_row=0), {}
+    labels, taken = [*roles], {*given.values()} - {*SEVERAL, "variant", "lot"}
+    roles = {label: IGNORE if role in taken else role for label, role in roles.items()}
+    found = positions_of(given, labels)
+    roles |= {labels[found[at]] if at in found else at: role for at, role in given.items()}
+    repeated: Any = options.repeated_lines or layout.repeated_lines
+    answered = {word.strip().casefold() for word in options.statuses or ()}
+    words = {at: each for at, each in layout.statuses.items() if at.casefold() not in answered}
+    return evolve(
+        layout,
+        columns={label: role or IGNORE for label, role in roles.items()},
+        statuses={**words, **(options.statuses or {})},
+        repeated_lines=repeated,
+    )
+
+
+def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
+    if layout.kind != kind:
+        raise InvalidRequest(
+            f"the layout is for the kind {layout.kind!r}, not {kind!r}; use another layout or kind"
+        )
+    check_separator(layout.separator)
+    for label, role in layout.columns.items():
+        try:
+            columns_of({0: role}, wanted)
+        except InvalidRequest as error:
+            advice = "; a setting belongs above [columns]" if hasattr(layout, label) else ""
+            raise InvalidRequest(f"column {label!r:.60} in the layout: {error}{advice}") from None
+    columns = columns_of(dict(enumerate(layout.columns.values())), wanted)
+    missing = columns.missing(wanted)
+    if sum([layout.scans, bool(columns.by_location), wanted.amount in columns.cells]) > 1:
+        raise InvalidRequest(
+            f"the layout must have only one of {wanted.amount}, {wanted.amount}@LOCATION and scans"
+        )
+    # The layout of an empty JSON file has no columns yet.
+    if missing and layout.columns and not (layout.scans and missing == [wanted.amount]):
+        raise InvalidRequest(f"the layout has no column for {missing[0]}; give a column that role")
+
+
+def _charset(path: Path) -> str:
+    """Return `ascii` or `utf-8` if the file is valid in that encoding, or else ""."""
+    with suppress(OSError, ValueError):
+        if path.is_file():
+            with path.open(encoding="utf-8") as file:
+                found = {text.isascii() for text in iter(partial(file.read, 1 << 20), "")}
+            return "ascii" if all(found) else "utf-8"
+    return ""
+
+
+def _sources(path: Path, content: Content, table: Table) -> dict[str, Rows]:
+    """Return the rows with the layout's sheet or separator, or with those that may replace it."""
+    layout, options = table.layout, table.options
+    first = evolve(
+        options,
+        sheet=options.sheet or layout.sheet,
+        separator=options.separator or layout.separator,
+    )
+    try:
+        found = candidates_of(path, content, first)
+    except AnswerNeeded:
+        # A sheet may be named after the day, but also after the location that it is booked at.
+        places = [table.location, *[role.partition("@")[2] for role in layout.columns.values()]]
+        if any(folded(name) in folded(layout.sheet or "") for name in places if name):
+            raise
+        return candidates_of(path, content, options)
+    return found | candidates_of(path, content, options) if content.encoding else found
+
+
+def _find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
+    """Find the layout's headings, and return the name of the source that has them."""
+    layout = table.layout
+    roles, depth = layout.columns, layout.heading_row + HEADING_ROWS
+    tops = [(name, row) for name, rows in sources.items() for row in islice(rows(0, 0), depth)]
+    if not tops or not layout.heading_row:
+        name = tops[0][0] if tops else ""
+        table.source, table.headings = sources.get(name, table.source), table.labels([*roles])
+        if not layout.heading_row and {*roles} != {*table.headings}:
+            raise InvalidRequest("without a heading row, the layout must list 'column 1' and so on")
+        return name
+    scores = [len(positions_of(roles, headings_in(row))) for _, row in tops]
+    best = [each for each, score in zip(tops, scores, strict=True) if score == max(scores)]
+    name, row = best[0]
+    if layout.format == "xlsx" and max(scores):
+        check_one_sheet([*dict(best)])
+    table.source, table.headings, table.heading_line = sources[name], headings_in(row), row.line
+    found, labels = positions_of(roles, table.headings), labels_of(table.headings)
+    known = {"problem", *[labels[at] for at in found.values()]}
+    new = [
+        each for at, each in enumerate(labels) if table.headings[at].strip() and each not in known
+    ]
+    tested = {label for rule in layout.skip for label in (*rule.when, *rule.unless)}
+    questions = []
+    for label, role in roles.items():
+        if label not in found and (role != IGNORE or label in tested):
+            text = f"the layout's column {label!r:.60} is not among the headings in line {row.line}"
+            ways = [answer(f"use {each!r:.60}", columns={label: "", each: role}) for each in new]
+            ways += [] if role in table.wanted.needed else [ignore(label)]
+            if label in tested:
+                text, ways = f"{text}; correct the file, or the layout and its skip rule", []
+            questions.append(Question("missing_column", role, text, tuple(ways)))
+    if questions := questions or [*map(table.new_column, new)]:
+        raise asking(*questions)
+    return name
+
+
+def headings_in(row: CellRow) -> list[str]:
+    if len(row.cells) > COLUMNS_MAX:
+        raise InvalidRequest(
+            f"line {row.line} has {len(row.cells)} cells, but a file can have at most "
+            f"{COLUMNS_MAX} columns; remove the columns that you do not need"
+        )
+    return [str(cell) for cell in row.cells]
+
+
+def check_one_sheet(names: Sequence[str]) -> None:
+    if len(names) > 1:
+        text = f"more than one sheet can be imported ({', '.join(map(repr, names)):.300})"
+        answers = [answer(f"import {name!r:.60}", sheet=name) for name in names]
+        raise asking(Question("sheet", "", text, tuple(answers)))
+
+
+def finish_opening(table: Table, path: Path, content: Content, name: str) -> None:
+    """Complete a table whose headings are known. `name` is its sheet or its separator."""
+    layout, encoding = table.layout, content.encoding
+    # A byte-order mark speaks for itself, and an ASCII file says nothing about the next one.
+    is_open = not encoding or encoding.startswith(("utf-8-", "utf-16", "utf-32"))
+    is_open = is_open or (encoding == "utf-8" and _charset(path) == "ascii")
+    table.layout = evolve(
+        layout,
+        encoding=table.options.encoding or (layout.encoding if is_open else encoding),
+        separator=(encoding and name) or layout.separator,
+        sheet=layout.sheet if encoding else name or layout.sheet,
+        heading_row=table.heading_line or layout.heading_row,
+    )
+    if not encoding and "location" in table.wanted.all:
+        _locate_sheet(table, name, layout.sheet or "")
+    table.digest = content.digest[:16]
+    if table.is_json:
+        rows = json_rows(path, encoding, lru_cache(COLUMNS_MAX)(table.role_of))
+        table.source = _flattened(rows, table) if table.wanted.amount else rows
+        table.is_literal = True
+    elif table.heading_line:
+        *table.above, row = takewhile(
+            lambda row: row.line <= table.heading_line, table.source(0, 0)
+        )
+        _account_for_rows_above(table)
+        # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some
+        # cells, so the values in such a file must not be taken literally.
+        if row.quoted and encoding in ("utf-8", "") and not table.has_scans:
+            table.is_export = is_exported(table.headings, is_workbook=not encoding)
+            table.is_literal = table.is_export or set(table.headings) <= set(table.wanted.all)
+        # Import ids must never change, or a file would be booked again.
+        if name not in SEPARATORS and not table.has_scans:
+            table.digest = hashlib.sha256(f"{content.digest} {name}".encode()).hexdigest()[:16]
+    if content.note:
+        table.notes.append(content.note)
+    if table.has_scans:
+        table.notes.append("each line was read as a barcode scan with a quantity of 1")
+
+
+def _locate_sheet(table: Table, sheet: str, expected: str) -> None:
+    """Use the location after which the sheet is named, unless the layout names another."""
+    similar = [name for name in table.locations if folded(name) == folded(sheet)]
+    if similar and (not table.location or folded(table.location) == folded(expected)):
+        table.layout = evolve(table.layout, location=sheet if sheet in similar else similar[0])
+        if "location" not in table.columns.cells and not table.columns.by_location:
+            table.notes.append(f"the sheet's name was read as the location {table.location!r}")
+
+
+def _account_for_rows_above(table: Table) -> None:
+    """Report the rows above the headings. Raises InvalidRequest if they are another table."""
+    code = heading_of(table.heading_for("sku"))
+    for upper, lower in pairwise(table.above):
+        if code in map(heading_of, upper.cells) and is_table(upper, lower):
+            raise above_headings(lower.line, table.heading_line)
+    if table.above:
+        lines = ", ".join([str(row.line) for row in table.above])
+        text = " ".join(map(str, table.above[0].cells)).strip()
+        table.notes.append(f"ignored the lines above the headings ({lines}), such as {text!r:.60}")
+
+
+def is_table(upper: CellRow, lower: CellRow) -> bool:
+    """Return whether two rows look like headings and the first row below them."""
+    first, second = ([number_of(str(at)) for at in row.cells if at != ""] for row in (upper, lower))
+    return len(first) > 1 and {*first} == {None} and bool({*second} - {None})
+
+
+def above_headings(line: int, heading_line: int) -> InvalidRequest:
+    return InvalidRequest(
+        f"line {line} holds data, but is above the headings in line {heading_line}; put all lines "
+        "below one row of headings, or import each table from a file of its own"
+    )
+
+
+def _flattened(source: Rows, table: Table) -> Rows:
+    """Turn `{"stock": {"north": 1}}` into `{"stock.north": 1}`, for the table's nested keys."""
+    is_nested = lru_cache(COLUMNS_MAX)(table.is_nested)
+
+    def rows(heading: int, width: int) -> Iterator[CellRow]:
+        for row in source(heading, width):
+            if row.problem or dict not in map(type, row.cells.values()):
+                yield row
+                continue
+            pairs = []
+            for key, value in row.cells.items():
+                if type(value) is dict and is_nested(key):
+                    pairs += [(f"{key}.{name}", each) for name, each in value.items()]
+                else:
+                    pairs.append((key, value))
+            cells = dict(pairs)
+            yield CellRow(row.line, cells) if len(cells) == len(pairs) else row
+
+    return rows
+
+
+_JSON = re.compile(r"\s*(\[\s*)?\{\s*\"|\s*\[\s*\]")
+_MARKUP = re.compile(r"\s*<(!doctype|html|table|\?xml|meta|head)", re.IGNORECASE)
+
+
+def format_of(path: Path, content: Content, given: str | None) -> str:
+    """Return `csv`, `json` or `xlsx`, based on the `given` format, content and file name."""
+    if not content.encoding:
+        if given not in (None, "xlsx"):
+            raise InvalidRequest(
+                f"{str(path)!r} is a spreadsheet, not {given}; omit the format or use xlsx"
+            )
+        return "xlsx"
+    if given == "xlsx":
+        raise InvalidRequest(
+            f"{str(path)!r} is a text file, not a spreadsheet; omit the format to have it detected"
+        )
+    if given is not None:
+        return "csv" if given == "csv" else "json"
+    start = content.start
+    if _MARKUP.match(start):
+        raise InvalidRequest(
+            f"{str(path)!r} contains a web page or XML; open it in a spreadsheet program and "
+            "save it as xlsx or CSV UTF-8"
+        )
+    if path.suffix.lower() in (".json", ".jsonl", ".ndjson") or _JSON.match(start):
+        return "json"
+    return "csv"
+
+
+def candidates_of(path: Path, content: Content, options: ReadingOptions) -> dict[str, Rows]:
+    """Return the candidate row sources for a file: one per separator, or one per sheet."""
+    if not content.encoding:
+        return sheets(path, options.sheet)
+    separators = options.separator or SEPARATORS
+    marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
+    if marked is not None and options.separator is None:
+        separators = marked[1]
+    return {each: csv_rows(path, content.encoding, each) for each in separators}

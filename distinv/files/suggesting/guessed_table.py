@@ -1,0 +1,280 @@
+"""Read a file by a suggested layout, and ask if its rows cast doubt on the suggestion."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections import Counter
+from collections.abc import Container, Iterator, Mapping, Sequence
+from typing import Any, ClassVar
+
+from attrs import define, evolve, field
+
+from distinv.errors import AnswerNeeded
+from distinv.files.export.exporting import is_exported
+from distinv.files.questions import answer, asking
+from distinv.files.reading.cell_formats import NumberFormat, clean
+from distinv.files.reading.columns import (
+    Columns,
+    heading_of,
+    ignore,
+    label_of,
+    positions_of,
+)
+from distinv.files.reading.table import Row, RowReader, Table
+from distinv.files.suggesting.columns import find_columns
+from distinv.files.suggesting.evidence import Evidence, watched
+from distinv.files.suggesting.headings import LOTS, direction_of, matches
+from distinv.files.suggesting.missing_columns import choices, missing_questions
+from distinv.files.suggesting.places import mentions_place, mentions_stock, section_place
+from distinv.files.suggesting.topics import topic_of
+from distinv.layout import IGNORE, Layout
+from distinv.model import MAIN, Question
+
+_COLUMNS_SHOWN = 6
+_SAMPLED_ROWS = 50
+"""Number of rows from which the answers to a question about an empty column are drawn."""
+_ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
+
+
+@define
+class GuessedTable(Table):
+    """A file that is imported without a layout."""
+
+    is_guessed: ClassVar[bool] = True
+
+    is_draft: bool = False
+    """Whether a person will correct the layout, so that ambiguous headings raise no error."""
+    has_title: bool = False
+    """Whether a line above the headings or the name of the sheet could name a location."""
+    _evidence: Evidence = field(init=False)
+    _reasons: dict[str, int] | None = None
+    """The first line for each reason why a row is unusable, or None once a row is usable."""
+    _is_placed: bool = False
+    _section: tuple[int, str] | None = None
+    _last: tuple[RowReader | None, bool] = None, False
+    """The latest reader, and whether it has columns to watch."""
+
+    def find_columns(self, headings: Sequence[str]) -> Columns:
+        """Identify the columns from `headings`. Raises InvalidRequest if they are ambiguous."""
+        given = self.options.columns if isinstance(self.options.columns, Mapping) else {}
+        create = self.options.create is True
+        while True:
+            try:
+                return find_columns(headings, self.wanted, given, self.locations, create=create)
+            except AnswerNeeded as error:
+                roles = {**first_roles(error.questions), **given}
+                if not self.is_draft or roles == given:
+                    raise
+                given = roles
+
+    def suggest(self, headings: Sequence[str], columns: Columns) -> Layout:
+        """Return the layout for these columns, and record which of its roles are guesses."""
+        labels, system, given = self.labels(headings), columns.system, self.options.columns
+        roles = {at: IGNORE for at, heading in enumerate(headings) if heading.strip()}
+        adds_up = columns.has_lots and self.kind == "set"
+        if adds_up and not system:
+            roles |= {at: "lot" for at in columns.unused if heading_of(headings[at]) in LOTS}
+        order = [*range(len(headings))]
+        located = {f"{self.wanted.amount}@{name}": at for name, at in columns.by_location.items()}
+        for role, positions in {**columns.cells, **located}.items():
+            for place, at in zip(sorted(positions), positions, strict=True):
+                roles[at], order[place] = role, at  # The preferred column of a role comes first.
+        named = {labels[at]: roles[at] for at in order if at in roles}
+        if self.layout.heading_row and not (system and system.confirmed):
+            chosen = {labels[at] for at in positions_of(given or (), headings).values()}
+            own = (
+                {*headings}
+                if is_exported(headings, is_workbook=not self.is_literal) or self.is_export
+                else {"problem"}
+            )
+            for label, role in named.items():
+                if (
+                    label not in chosen
+                    and label not in own
+                    and heading_of(label) != heading_of(role)
+                ):
+                    self.unconfirmed.setdefault(label, role)
+        adds_up &= "lot" not in roles.values()
+        repeated: Any = self.options.repeated_lines or ("add" if adds_up else None)
+        return evolve(
+            self.layout,
+            columns=named,
+            needs_location=columns.guesses_locations,
+            repeated_lines=repeated,
+            grouped=system is not None,
+            sku_format=system.code_in if system else "cell",
+            skip=columns.skip,
+        )
+
+    def role_of(self, key: str) -> str:
+        return next(iter(self.find_columns([key]).cells), "")
+
+    def is_nested(self, key: str) -> bool:
+        is_mapped = any(key == label.rpartition(".")[0] for label in self.options.columns or ())
+        is_stock = is_mapped or mentions_stock(key) or mentions_place(key)
+        return is_stock and not matches("location", key)
+
+    def _json_reader(self, keys: Sequence[str]) -> RowReader:
+        columns = self.find_columns(keys)
+        reader = RowReader(keys, self.suggest(keys, columns), self.wanted)
+        reader.columns, roles = columns, dict(self.layout.columns)
+        for key, role in reader.layout.columns.items():
+            roles.setdefault(key, role)
+        for key, role in reader.layout.columns.items():
+            if roles[key] != role:  # The key stands in for another, which therefore comes first.
+                earlier = roles.pop(key)
+                roles[key] = role if earlier == IGNORE or role in self.wanted.needed else earlier
+        self.layout = evolve(self.layout if self.layout.grouped else reader.layout, columns=roles)
+        return reader
+
+    def _direction_of(self, word: str) -> str | None:
+        return direction_of(word)
+
+    def rows(self) -> Iterator[Row]:
+        # A price in JSON has a decimal point in every country.
+        prices = NumberFormat(None) if self.is_json else self.number_format
+        self._evidence = Evidence(self.kind, self.wanted, self.locations, prices.note_prices)
+        self._reasons = {}
+        return super().rows()
+
+    def _watch(
+        self, row: Row, parts: Sequence[dict[str, Any]], reader: RowReader, cells: Sequence[Any]
+    ) -> None:
+        self._is_placed = self._is_placed or "location" in parts[0]
+        if self._reasons is not None:
+            reasons = [row.skip or self._lack_of(part) for part in parts]
+            is_unusable = all(reasons) and not row.problem
+            self._reasons = (
+                dict.fromkeys(reasons, row.line) | self._reasons if is_unusable else None
+            )
+        if self.wanted.amount not in row.values and not (
+            self._is_placed or self._section or self.is_json
+        ):
+            name = section_place(cells, self.locations)
+            self._section = (row.line, name) if name else None
+        if reader is not self._last[0]:
+            self._last = reader, bool(watched(self.kind, reader.columns)) and not self.is_listed
+        if not self._last[1]:
+            self._evidence.unwatched += 1
+        elif not row.problem and not row.skip:
+            self._evidence.add(reader.headings, reader.columns, cells, row.values)
+
+    def _finish(self, questions: Sequence[Question]) -> None:
+        if self.is_json and self.headings and self._reader.missing:
+            columns, rows = self.find_columns(self.headings), self._sample()
+            super()._finish(
+                missing_questions(0, self.headings, columns, self.wanted, rows, self.locations)
+            )
+        if self._reasons:  # A SKU such as "Total" is judged later, against the existing items.
+            self._reasons.pop("total", None)
+        if self._reasons and (question := self._unusable(self._reasons)):
+            raise asking(question)
+        questions = [*self._evidence.questions(), *questions]
+        asked = {each.subject for each in questions}
+        for label, role in () if self.options.guess else self.unconfirmed.items():
+            if label not in asked:
+                questions.append(self._confirmation(label, role))
+        super()._finish(questions)
+        is_booked = self._reasons != {} and self.wanted.amount and self.kind != "count"
+        if is_booked and not self._is_placed:
+            self._check_default_location()
+
+    def _confirmation(self, label: str, role: str) -> Question:
+        answers = self.new_column(label).answers
+        if role != IGNORE:
+            guess = answer(f"read it as the {role}", columns={label: role})
+            answers = (guess, *[each for each in answers if each != guess])
+        return Question("column", label, f"the role of column {label!r:.60} is a guess", answers)
+
+    def _check_default_location(self) -> None:
+        """Say that the default location is used, if the user could have meant another.
+
+        Raises AnswerNeeded if a line has only the name of a location.
+        """
+        if self._section is not None:
+            amount, (line, name) = self.wanted.amount, self._section
+            text = (
+                f"line {line} names the location {name!r:.60}, perhaps for the lines below it; add "
+                "a column with the location of each line"
+            )
+            label = "" if self.is_listed else self.heading_for(amount)
+            way = answer(f"book every line at {MAIN!r}", columns={label: f"{amount}@{MAIN}"})
+            raise asking(Question("location", name, text, (way,) if label else ()))
+        ignored = [each for each in self.unused if topic_of(each) != "money"]
+        if ignored or self.has_title:
+            note = f"no location was read from the file, so every line is booked at {MAIN!r}"
+            if ignored and self.columns.system is None:
+                shown = ", ".join([f"{each!r:.40}" for each in ignored[:_COLUMNS_SHOWN]])
+                more = ", …" if ignored[_COLUMNS_SHOWN:] else ""
+                note += f"; check that no ignored column holds locations ({shown}{more})"
+            self.notes.append(note)
+
+    def _sample(self) -> list[Any]:
+        return [row.cells for row in itertools.islice(self.cell_rows(), _SAMPLED_ROWS)]
+
+    def _unusable(self, reasons: Mapping[str, int]) -> Question | None:
+        """Explain why no row is usable. `reasons` holds the first line for each reason."""
+        name = self.wanted.amount if self.wanted.amount in reasons else "sku"
+        if skips := [reason for reason in reasons if reason not in self.wanted.needed]:
+            if "direction" in self.wanted.all:  # The user chose to skip every line.
+                return None
+            label = self.heading_for("tracked") or self.heading_for("untracked")
+            for rule in self.layout.skip:
+                ignored = [
+                    at for at in (*rule.when, *rule.unless) if self.layout.columns[at] == IGNORE
+                ]
+                label = ignored[0] if ignored and rule.reason in skips else label
+            text = (
+                f"nothing can be imported: the file has only lines {' and '.join(sorted(skips))} "
+                f"(see line {reasons[skips[0]]})"
+            )
+            text += f" and lines without a value for {name}" if name in reasons else ""
+            return Question("column", label, text, (ignore(label),) if label else ())
+        label = self.heading_for(name)
+        where = f" in column {label!r:.60}" if label else ""
+        text = f"nothing can be imported: no line has a {'SKU' if name == 'sku' else 'quantity'}"
+        text += f"{where}; fill it in, in the file or in the system that exported it"
+        if isinstance(self.options.columns, Sequence):
+            return Question("missing_column", name, text)
+        columns = self.find_columns(self.headings) if self.is_json else self.columns
+        answers = choices(name, self.headings, columns, self._sample())
+        return Question("missing_column", name, text, tuple(answers))
+
+    def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
+        """Return the heading of an unused column or a column of barcodes that holds at least
+        `least` of these SKUs, or an empty string. This reads the whole file.
+
+        A short number may be a row number or a price that happens to equal a SKU. It counts only
+        if `short_ids` is true, and only in a column of ids that does not number the rows.
+        """
+        found: set[tuple[str, str]] = set()
+        ids: dict[str, list[int]] = {}
+        for row in self.source(self.heading_line, len(self.headings)):
+            headings, columns, cells = self.headings, self.columns, row.cells
+            if self.is_json:
+                reader = self._reader_of(tuple(cells))
+                headings, columns, cells = reader.headings, reader.columns, [*cells.values()]
+            for at in (*columns.unused, *columns.cells.get("barcode", ())):
+                cell = cells[at] if at < len(cells) else ""
+                code = clean(str(cell)) if type(cell) in (str, int) else ""
+                if len(code) > 3 or not code.isdecimal():
+                    if code in skus:
+                        found.add((label_of(headings, at), code))
+                elif short_ids and _ID.search(heading_of(headings[at])):
+                    ids.setdefault(label_of(headings, at), []).append(int(code))
+        for label, numbers in ids.items():
+            if sorted(numbers) != [*range(min(numbers), max(numbers) + 1)]:
+                found.update((label, str(each)) for each in numbers if str(each) in skus)
+        counts = Counter(label for label, _ in sorted(found)).most_common(1)
+        return counts[0][0] if counts and counts[0][1] >= least else ""
+
+
+def first_roles(questions: Sequence[Question]) -> dict[str, str]:
+    """Return the roles that the first answer about columns gives, for each question."""
+    roles: dict[str, str] = {}
+    for question in questions:
+        ways = [each.options for each in question.answers if [*each.options] == ["columns"]]
+        if ways and question.kind != "status":
+            roles |= ways[0]["columns"]
+    return roles

@@ -1,0 +1,181 @@
+"""`Layout`, which says how to read one kind of imported file, and its TOML form."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Literal
+
+from attrs import asdict, field, fields_dict, frozen
+
+from distinv.errors import InvalidRequest, StorageError
+
+IGNORE = "ignore"
+"""The role of a column that is not read."""
+MEANINGS = ("sold", "skip", "cancel", "return", "in", "out")
+"""The meanings that a layout can give to a status or a direction."""
+
+
+@frozen(kw_only=True)
+class SkipRule:
+    """Selects the rows that an import skips, by the words in their cells. "" is an empty cell."""
+
+    when: Mapping[str, tuple[str, ...]] = field(factory=dict, hash=False)
+    """Each of these columns must hold one of its words."""
+    unless: Mapping[str, tuple[str, ...]] = field(factory=dict, hash=False)
+    """None of these columns may hold one of its words."""
+    reason: str = "that the layout skips"
+    """Text for the report, which follows the word "lines"."""
+
+
+@frozen(kw_only=True)
+class Layout:
+    """Everything needed to read one kind of file. A setting of None is detected in each file.
+
+    Fields that are also options of `import_file` have the same meaning as there.
+    """
+
+    kind: Literal["items", "receive", "adjust", "set", "orders", "count"]
+    columns: Mapping[str, str] = field(hash=False)
+    """The role of every heading, or "ignore". Of several cells with one role, the first that is
+    filled is read, in this order.
+    """
+    statuses: Mapping[str, str] = field(factory=dict, hash=False)
+    format: Literal["csv", "json", "jsonl", "xlsx"] | None = None
+    encoding: str | None = None
+    separator: str | None = None
+    decimal: Literal[".", ","] | None = None
+    sheet: str | None = None
+    heading_row: int = 1
+    """Line near which the headings are expected. With 0, the columns are `column 1` and so on."""
+    location: str | None = None
+    """Location of the lines that name none."""
+    needs_location: bool = False
+    """Whether a line without a location is rejected if other lines have one."""
+    repeated_lines: Literal["once", "add"] | None = None
+    in_units: bool | None = None
+    scans: bool = False
+    """Whether each line stands for one unit."""
+    grouped: bool = False
+    """Whether only the first line of a product or an order has its name, location and status.
+    Lines without a SKU are then skipped.
+    """
+    sku_format: Literal["cell", "brackets", "bar"] = "cell"
+    """Form of the SKU cell: `SKU` (cell), `[SKU] Name` (brackets) or `SKU | Name` (bar)."""
+    skip: tuple[SkipRule, ...] = ()
+
+    @classmethod
+    def load(cls, path: str | os.PathLike[str]) -> Layout:
+        """Read a TOML file. Raises InvalidRequest if it is unreadable or invalid."""
+        try:
+            data = Path(path).read_bytes()
+            is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+            return cls.from_toml(data.decode("utf-16" if is_wide else "utf-8"))
+        except UnicodeError:
+            cause = "save it as UTF-8"
+        except (OSError, ValueError, InvalidRequest) as error:
+            cause = getattr(error, "strerror", str(error))
+        raise InvalidRequest(f"cannot read the layout {str(path)!r}: {cause}")
+
+    def save(self, path: str | os.PathLike[str]) -> None:
+        """Write a TOML file, replacing any earlier one atomically. Raises StorageError."""
+        target = os.path.realpath(path)
+        part = Path(f"{target}.{os.urandom(4).hex()}.part")
+        try:
+            try:
+                part.write_text(self.to_toml(), "utf-8")
+                part.replace(target)
+            finally:
+                part.unlink(missing_ok=True)
+        except OSError as error:
+            raise StorageError(f"cannot write {str(path)!r}: {error.strerror}") from None
+
+    @classmethod
+    def from_toml(cls, text: str) -> Layout:
+        """Parse the text of a layout file. Raises InvalidRequest."""
+        import tomllib
+
+        try:
+            return cls.from_dict(tomllib.loads(text.removeprefix("\ufeff")))
+        except (tomllib.TOMLDecodeError, RecursionError) as error:
+            raise InvalidRequest(
+                f'invalid TOML: {error}; write each entry once, as in "Item no." = "sku"'
+            ) from None
+
+    def to_toml(self) -> str:
+        """Return the text of a layout file."""
+        settings = self.to_dict()
+        tables = [(f"[{name}]", settings.pop(name, {})) for name in ("columns", "statuses")]
+        tables += [("[[skip]]", rule) for rule in settings.pop("skip", ())]
+        lines = _entries(settings)
+        for title, table in tables:
+            lines += ["", title, *_entries(table)] if table else []
+        return "\n".join([*lines, ""])
+
+    @classmethod
+    def from_dict(cls, settings: Mapping[str, Any]) -> Layout:
+        """Build a layout from parsed TOML or JSON. Raises InvalidRequest."""
+        import msgspec
+
+        try:
+            for name in ("columns", "statuses"):
+                _check_words(name, msgspec.convert(settings, dict).get(name))
+            _check_names(settings, cls)
+            layout = msgspec.convert(settings, cls)
+        except (msgspec.ValidationError, UnicodeError) as error:
+            cause, _, where = str(error).partition(" - at `$.")
+            name = where.rstrip("`")
+            if choices := re.match(r"Literal\[(.*)\]", cls.__annotations__.get(name, "")):
+                cause = f"choose one of {choices[1]}"
+            raise InvalidRequest(f"invalid {name or 'layout'}: {cause}") from None
+        if not 0 <= layout.heading_row < 1 << 20:
+            raise InvalidRequest("heading_row must be a line number, or 0 without headings")
+        for written, rule in zip(settings.get("skip", ()), layout.skip, strict=True):
+            _check_names(written, SkipRule)
+            if not (labels := {*rule.when, *rule.unless}) or labels - {*layout.columns}:
+                raise InvalidRequest(
+                    "a skip rule needs `when` or `unless`, with headings that are listed under "
+                    f"[columns], not {sorted(labels)!r:.200}"
+                )
+        return layout
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields that differ from their defaults, as plain data."""
+        return asdict(
+            self, filter=lambda at, value: at.name == "columns" or value not in (at.default, {})
+        )
+
+
+def _check_names(settings: Mapping[str, Any], of: type[Layout | SkipRule]) -> None:
+    for name in settings:
+        if name not in (known := fields_dict(of)):
+            raise InvalidRequest(f"unknown setting {name!r:.60}; choose one of: {', '.join(known)}")
+
+
+def _check_words(name: str, table: object) -> None:
+    for word, value in table.items() if isinstance(table, Mapping) else ():
+        if not isinstance(value, str) or (name == "statuses" and value not in MEANINGS):
+            expected = f"one of {', '.join(MEANINGS)}" if name == "statuses" else "a role"
+            raise InvalidRequest(
+                f"{word!r:.60} under [{name}] must be {expected}, not {value!r:.60}; put names in "
+                "quotation marks, and settings above [columns]"
+            )
+
+
+def _entries(table: Mapping[str, Any]) -> list[str]:
+    return [
+        f"{key if re.fullmatch('[a-z_]+', key) else _toml(key)} = {_toml(value)}"
+        for key, value in table.items()
+    ]
+
+
+def _toml(value: object) -> str:
+    if isinstance(value, Mapping):
+        return f"{{ {', '.join(_entries(value))} }}"
+    # JSON's scalars and lists are valid TOML, except for DEL and lone surrogates.
+    text = json.dumps(value, ensure_ascii=False).replace("\x7f", r"\u007f")
+    return text.encode(errors="replace").decode()
