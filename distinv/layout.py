@@ -145,9 +145,8 @@ class Layout:
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields that differ from their defaults, as plain data."""
-        return asdict(
-            self, filter=lambda at, value: at.name == "columns" or value not in (at.default, {})
-        )
+        settings = asdict(self, filter=lambda at, value: value not in (at.default, {}))
+        return {"columns": {}} | settings
 
 
 def _check_names(settings: Mapping[str, Any], of: type[Layout | SkipRule]) -> None:

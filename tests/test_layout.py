@@ -162,7 +162,7 @@ def test_only_the_cli_imports_the_testing_package_and_only_lazily() -> None:
 
 
 FORBIDDEN = {
-    "model errors config entry": "wire core server inventory api files runtime client cli",
+    "model layout errors config entry": "wire core server inventory api files runtime client cli",
     "credentials": "core server inventory api files runtime client plugins cli",
     "wire": "core server inventory api files runtime client plugins cli",
     "transport discovery storage election multicast": "core server inventory api runtime client",

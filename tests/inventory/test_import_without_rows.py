@@ -1,4 +1,4 @@
-"""A file without rows is an error, unless distinv exported it from an empty inventory."""
+"""A file without rows succeeds, because a day may have no orders."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from distinv import InvalidRequest, InventoryStore
+from distinv import InventoryStore
 
 
 @pytest.mark.parametrize("kind", ["set", "receive", "orders"])
@@ -21,10 +21,10 @@ from distinv import InvalidRequest, InventoryStore
         ("file.json", '{"items": []}'),
     ],
 )
-def test_file_without_rows_is_an_error(tmp_path: Path, kind: Any, name: str, text: str) -> None:
+def test_file_without_rows_changes_nothing(tmp_path: Path, kind: Any, name: str, text: str) -> None:
     (tmp_path / name).write_text(text)
-    with InventoryStore() as store, pytest.raises(InvalidRequest, match="the file has no rows"):
-        store.import_file(tmp_path / name, kind=kind, on_error="skip")
+    with InventoryStore() as store:
+        assert store.import_file(tmp_path / name, kind=kind).outcome == "unchanged"
 
 
 @pytest.mark.parametrize(("what", "kind"), [("levels", "set"), ("items", "items")])

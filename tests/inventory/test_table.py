@@ -118,7 +118,7 @@ def test_csv_rows_between_two_stray_quotes_are_not_merged(tmp_path: Path) -> Non
 def test_column_without_heading_is_reported_unless_it_holds_row_numbers(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text(",sku,quantity,\n0,A,1,\n1,B,2,van\n")
-    table = open_table(path, WANTED, "", ReadingOptions(), ())
+    table = open_table(path, WANTED, "receive", ReadingOptions(), ())
     assert [row.values["sku"] for row in table.rows()] == ["A", "B"]
     assert table.notes == ["ignored text in a column without a heading, such as 'van' in line 3"]
 
@@ -162,7 +162,7 @@ def test_wrong_import_kind_for_a_known_format_suggests_the_right_kind(tmp_path: 
 def test_open_table_rejects_missing_file_and_directory(tmp_path: Path) -> None:
     for path in (tmp_path / "nothing.csv", tmp_path):
         with pytest.raises(InvalidRequest, match="cannot read"):
-            open_table(path, WANTED, "", ReadingOptions(), ())
+            open_table(path, WANTED, "receive", ReadingOptions(), ())
 
 
 def test_open_table_rejects_a_pipe() -> None:
@@ -170,7 +170,7 @@ def test_open_table_rejects_a_pipe() -> None:
     os.write(writing, b"sku\nA\n")
     os.close(writing)
     with pytest.raises(InvalidRequest, match="only once"):
-        open_table(Path(f"/dev/fd/{reading}"), WANTED, "", ReadingOptions(), ())
+        open_table(Path(f"/dev/fd/{reading}"), WANTED, "receive", ReadingOptions(), ())
     os.close(reading)
 
 
@@ -273,7 +273,7 @@ def test_written_rows_round_trip(rows: list[tuple[str, int]]) -> None:
         for name in ("csv", "jsonl"):
             path = Path(folder) / f"rows.{name}"
             assert write_rows(path, name, ("sku", "quantity"), rows) == len(rows)
-            table = open_table(path, WANTED, "", ReadingOptions(), ())
+            table = open_table(path, WANTED, "receive", ReadingOptions(), ())
             found = [row.values for row in table.rows()]
             assert [(each["sku"], int(each["quantity"])) for each in found] == rows
 
@@ -284,7 +284,7 @@ def test_rows_written_for_a_spreadsheet_round_trip(texts: list[str]) -> None:
         path = Path(folder) / "rows.csv"
         rows = [(as_text(text), 1, "mug") for text in texts]
         write_rows(path, "csv", ("Code", "quantity", "comment"), rows, separator=";", bom=True)
-        table = open_table(path, WANTED, "", ReadingOptions(), ())
+        table = open_table(path, WANTED, "receive", ReadingOptions(), ())
         assert [row.values["sku"] for row in table.rows()] == texts
 
 

@@ -83,7 +83,13 @@ def open_by_layout(
     # A file that was saved again as UTF-8 would also pass for text in a legacy encoding.
     is_detected = layout.encoding == "utf-8" or (layout.encoding and _charset(path) == "utf-8")
     encoding = options.encoding or (None if is_detected else layout.encoding)
-    content = inspect_file(path, purpose, encoding)
+    doubt = None
+    try:
+        content = inspect_file(path, purpose, encoding)
+    except AnswerNeeded as error:  # The encoding matters only in the columns that are read.
+        if not (answers := error.questions[0].answers):
+            raise
+        doubt, content = error, inspect_file(path, purpose, answers[0].options["encoding"])
     format: Any = format_of(path, content, options.format)
     if (
         layout.format == "csv"
@@ -97,6 +103,10 @@ def open_by_layout(
     if table.is_json and "lot" in layout.columns.values():
         table.columns = evolve(table.columns, has_lots=True)
     finish_opening(table, path, content, name)
+    if doubt is not None:
+        if not all(str(row.values).isascii() for row in table.rows()):
+            raise doubt
+        table.layout = evolve(table.layout, encoding=layout.encoding)
     return table
 
 

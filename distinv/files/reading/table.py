@@ -26,7 +26,7 @@ from distinv.files.reading.columns import (
 )
 from distinv.files.reading.corrections import INHERITED_CHARS as INHERITED_CHARS
 from distinv.files.reading.corrections import MODIFIERS, Corrections, is_negative
-from distinv.layout import Layout
+from distinv.layout import IGNORE, Layout
 from distinv.model import Question
 
 _READERS_MAX = 256
@@ -250,8 +250,6 @@ class Table:
     _unused_keys: dict[str, None] = field(factory=dict)
     _new_keys: dict[str, None] = field(factory=dict)
     _has_plain_keys: bool = True
-    _labels: dict[str, str] = field(factory=dict)
-    """For JSON, the first key that was found for each column."""
 
     def __attrs_post_init__(self) -> None:
         self.number_format = NumberFormat(self.options.decimal)
@@ -305,12 +303,8 @@ class Table:
     @property
     def meanings(self) -> dict[str, str]:
         """The meaning of each heading or JSON key that is read, as a column mapping gives it."""
-        if self.is_json:
-            return {label: name for name, label in self._labels.items()}
-        amount, columns = self.wanted.amount, self.columns
-        read = {**columns.cells, **{f"{amount}@{at}": p for at, p in columns.by_location.items()}}
-        names = {at: name for name, positions in read.items() for at in positions}
-        return {label_of(self.headings, at): names[at] for at in sorted(names)}
+        roles = {label: role for label, role in self.layout.columns.items() if role != IGNORE}
+        return roles if self.layout.heading_row else {role: role for role in roles.values()}
 
     def cell_rows(self) -> Iterator[CellRow]:
         """Yield the raw rows, with their cells aligned to `headings`."""
@@ -322,8 +316,9 @@ class Table:
 
     def heading_for(self, name: str) -> str:
         """Return the heading or JSON key of the column `name`, or "" if there is no such column."""
-        positions = self.columns.cells.get(name)
-        return label_of(self.headings, positions[0]) if positions else self._labels.get(name, "")
+        if positions := self.columns.cells.get(name):
+            return label_of(self.headings, positions[0])
+        return next((key for key, role in self.layout.columns.items() if role == name), "")
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows as named values.
@@ -333,6 +328,7 @@ class Table:
         """
         amount, location, is_json = self.wanted.amount, self.location, self.is_json
         corrections = Corrections(self.wanted, self.options.statuses, self._direction_of)
+        row = None
         for row, reader, cells, values, problem in self._lines():
             columns, layout = reader.columns, reader.layout
             skip = reader.skip(cells) if reader.rules else ""
@@ -357,6 +353,8 @@ class Table:
                         problem = str(error)
                 yield Row(row.line, part, problem, "" if problem else skip)
             self._watch(Row(row.line, values, problem, skip), parts, reader, cells)
+        if row is None:
+            self.notes.append("the file has no rows")
         given = self.options.columns if self.is_guessed else self.layout.columns
         mapped = given.values() if isinstance(given, Mapping) else given or ()
         labels = {name: self.heading_for(name) for name in MODIFIERS}
@@ -534,9 +532,5 @@ class Table:
                 self._readers.clear()
             reader = self._readers[names] = self._json_reader(headings)
             self._has_plain_keys &= reader.is_plain
-            labels = {name: headings[at] for name, (at, *_) in reader.columns.cells.items()}
-            for location, (at, *_) in reader.columns.by_location.items():
-                labels[f"{self.wanted.amount}@{location}"] = headings[at]
-            self._labels = labels | self._labels
             self._unused_keys |= dict.fromkeys(reader.unused)
         return reader

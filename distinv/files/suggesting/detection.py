@@ -168,7 +168,11 @@ def _check_no_rows_between(first: Table, second: Table) -> None:
         if row.line >= second.heading_line:
             return
         has_data = any(map(is_number, row.cells)) or not first.wanted.amount
-        if has_data and _width(row) > 1 and len(first.meanings) > 1:
+        if (
+            has_data
+            and _width(row) > 1
+            and len([*first.columns.cells, *first.columns.by_location]) > 1
+        ):
             raise above_headings(row.line, second.heading_line)
 
 

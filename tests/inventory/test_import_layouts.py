@@ -1,0 +1,229 @@
+"""Tests of layouts: their files, imports that use one, and the guesses of imports without one."""
+
+from __future__ import annotations
+
+import hashlib
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from distinv import AnswerNeeded, ImportReport, InvalidRequest, InventoryStore, Layout, SkipRule
+from distinv.files.suggesting.draft import draft
+
+DELIVERY = Layout(kind="receive", columns={"Code": "sku", "Qty": "quantity", "Driver": "ignore"})
+
+
+class Shop:
+    def __init__(self, store: InventoryStore, path: Path) -> None:
+        self.store, self.path = store, path
+        store.put_location("north")
+        store.put_item("CUP")
+        store.receive({"CUP": 100})
+
+    def run(self, data: str | bytes, kind: Any = "receive", **options: Any) -> ImportReport:
+        self.path.write_bytes(data.encode() if isinstance(data, str) else data)
+        return self.store.import_file(self.path, kind=kind, **options)
+
+    def workbook(self, sheet: str) -> bytes:
+        pytest.importorskip("python_calamine")
+        with pytest.importorskip("xlsxwriter").Workbook(self.path) as book:
+            cells = book.add_worksheet(sheet)
+            cells.write_row(0, 0, ["Code", "Qty"])
+            cells.write_row(1, 0, ["CUP", 2])
+        return self.path.read_bytes()
+
+    @property
+    def cups(self) -> int:
+        return self.store.level("CUP", location="main").on_hand
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    with InventoryStore() as store:
+        yield Shop(store, tmp_path / "file")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_layout_survives_an_editor(tmp_path: Path, encoding: str) -> None:
+    layout = Layout(
+        kind="adjust",
+        columns={'Größe "a.b"\n\\\x7f😀': "sku", "x": "ignore"},
+        statuses={"(empty)": "out"},
+        separator="\t",
+        in_units=False,
+        skip=(SkipRule(unless={"x": ("ok", "")}),),
+    )
+    layout.save(path := tmp_path / "layout.toml")
+    path.write_text(path.read_text("utf-8"), encoding, newline="\r\n")
+    assert Layout.load(path) == layout
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ('"sku"', "sku", "invalid TOML.*line 4"),
+        ('"sku"', '"skew"', "'Code'.*choose one of: sku"),
+        ('"sku"', '"ignore"', "no column for sku"),
+        ('"Code"', "Item.no", "quotation marks"),
+        ('"receive"', '"set"', "is for the kind 'set'"),
+        ("kind", 'decimal = ";"\nkind', "invalid decimal: choose one of"),
+        ("kind", 'seperator = ";"\nkind', "unknown setting 'seperator'"),
+        ("kind", "scans = true\nkind", "only one of"),
+        ("kind", "heading_row = 0\nkind", "column 1"),
+        ("kind", 'encoding = "ansii"\nkind', "unsupported encoding"),
+        ('"ignore"', '"ignore"\ndecimal = ","', "belongs above"),
+        ('"ignore"', '"ignore"\n[statuses]\nx = "y"', "must be one of sold"),
+        ('"ignore"', '"ignore"\n[[skip]]\nwhen.Van = ["1"]', "skip rule.*Van"),
+    ],
+)
+def test_bad_edit_is_explained(shop: Shop, old: str, new: str, message: str) -> None:
+    (path := shop.path.with_suffix(".toml")).write_text(DELIVERY.to_toml().replace(old, new))
+    with pytest.raises(InvalidRequest, match=message):
+        shop.run("Code,Qty,Driver\nCUP,1,Al\n", layout=path)
+
+
+@pytest.mark.parametrize(
+    ("data", "added"),
+    [
+        ("Driver;QTY;Code\ncancelled;2,00;CUP\n", 2),
+        ("Tuesday\n\nCode,Qty\nCUP,2\n", 2),
+        ("Code,Qty,Driver,problem\nCUP,2,north,\n", 2),
+        ("Code,Qty,Driver\nCUP,2,Ян\n".encode("cp1251"), 2),
+        ('{"Code": "CUP", "Qty": 2, "note": "late", "Van": null}', 2),
+        ("Code,Qty,Driver\n", 0),
+        ("", 0),
+    ],
+)
+def test_layout_reads_a_later_file(shop: Shop, data: str | bytes, added: int) -> None:
+    layout = shop.run("Code,Qty,Driver\nCUP,1,Al\n", dry_run=True).layout
+    report = shop.run(data, layout=layout)
+    assert (report.errors, report.unconfirmed, shop.cups) == ((), (), 100 + added)
+
+
+@pytest.mark.parametrize(
+    "text", ["Code,Van\nCUP,2\n", "Code,Qty,Van\nCUP,2,7\n", '{"Code": "CUP", "Qty": 2, "Van": 7}']
+)
+def test_changed_heading_is_asked_about_once(shop: Shop, text: str) -> None:
+    with pytest.raises(AnswerNeeded, match="Van") as asked:
+        shop.run(text, layout=DELIVERY)
+    report = shop.run(text, layout=DELIVERY, **asked.value.questions[0].answers[0].options)
+    assert (shop.run(text, layout=report.layout).replayed, shop.cups) == (1, 102)
+
+
+def test_layout_knows_only_its_own_directions(shop: Shop) -> None:
+    layout = shop.run("sku,qty,direction\nCUP,1,Abgang\n", "adjust").layout
+    shop.run("sku,qty,direction\nCUP,2,ABGANG\n", "adjust", layout=layout)
+    with pytest.raises(AnswerNeeded, match="Zugang"):
+        shop.run("sku,qty,direction\nCUP,4,Zugang\n", "adjust", layout=layout)
+    assert shop.cups == 97
+
+
+def test_decimal_mark_holds_unless_the_file_contradicts_it(shop: Shop) -> None:
+    layout = shop.run("Code;Qty\nCUP;1,00\n").layout
+    shop.run("Code;Qty\nCUP;2,000\n", layout=layout)
+    assert shop.run("Code;Qty\nCUP;2,000\nCUP;1.00\n", layout=layout).refused == 1
+    assert shop.cups == 103
+
+
+@pytest.mark.parametrize("encoding", ["cp1250", "utf-8"])
+def test_saved_encoding_gives_way_only_to_unicode(shop: Shop, encoding: str) -> None:
+    text = "sku,on_hand\nČAJ,1\n"
+    layout = shop.run(text.encode("cp1250"), "set", encoding="cp1250", dry_run=True).layout
+    assert shop.run(text.encode(encoding), "set", layout=layout).new_items == ("ČAJ",)
+
+
+def test_sheet_may_be_renamed_unless_it_is_the_location(shop: Shop) -> None:
+    monday = shop.run(data := shop.workbook("Monday"))
+    assert shop.run(data, layout=monday.layout).replayed == 1
+    shop.run(shop.workbook("Tuesday"), layout=monday.layout)
+    assert shop.cups == 104
+    north = shop.run(shop.workbook("North")).layout
+    with pytest.raises(AnswerNeeded, match="sheet"):
+        shop.run(shop.workbook("South"), layout=north)
+
+
+def test_layout_skips_rows_and_gives_the_location(shop: Shop) -> None:
+    layout = evolve(DELIVERY, location="north", skip=(SkipRule(when={"Driver": ("", "0")}),))
+    report = shop.run("Code,Qty,Driver\nCUP,1,Al\nCUP,2,\nCUP,4,0.00\n", layout=layout)
+    assert (report.without_effect, shop.store.level("CUP", location="north").on_hand) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("text", "columns"),
+    [("Code;Qty\nCUP;2\n", None), ("Code\nCUP\n", None), ("2,x,CUP\n", ["quantity", "", "sku"])],
+)
+def test_import_id_does_not_depend_on_the_layout(shop: Shop, text: str, columns: Any) -> None:
+    again = shop.run(text, layout=shop.run(text, columns=columns).layout)
+    released = hashlib.sha256(f"{text}receive".encode()).hexdigest()[:16]
+    assert (again.import_id, again.replayed) == (released, 1)
+
+
+def test_guesses_cause_one_warning(shop: Shop, caplog: pytest.LogCaptureFixture) -> None:
+    assert shop.run("SKU,Quantity\nCUP,1\n", guess=False).unconfirmed == ()
+    assert shop.run(text := "SKU,Qty,Price\nCUP,1,3\n").unconfirmed == ("Qty", "Price")
+    with pytest.raises(AnswerNeeded) as asked:
+        shop.run(text, guess=False)
+    assert [each.subject for each in asked.value.questions] == ["Qty", "Price"]
+    shop.run(text, guess=False, columns={"Qty": "quantity", "Price": "ignore"})
+    assert ["layout.save" in message for message in caplog.messages] == [True]
+
+
+@pytest.mark.parametrize("above", ["Code,Qty\nJUG,3", "Artikel,Menge\nJUG,3", "CUP,3"])
+def test_data_above_the_headings_is_rejected(shop: Shop, above: str) -> None:
+    with pytest.raises(InvalidRequest, match="above the headings"):
+        shop.run(f"{above}\nCode,Qty,Comment\nCUP,1,late\n")
+
+
+def test_title_above_the_headings_is_reported(shop: Shop) -> None:
+    report = shop.run("Delivery,4711\nCode,Qty\nCUP,1\n")
+    assert (report.applied, "Delivery 4711" in report.notes[0]) == (1, True)
+
+
+@pytest.mark.parametrize("heading", ["Nr", "Data", "Change"])
+def test_unclear_numbers_are_neither_scans_nor_stock(shop: Shop, heading: str) -> None:
+    with pytest.raises(AnswerNeeded, match=heading):
+        shop.run(f"Code,{heading}\nCUP,7\nJUG,2\nPOT,3\n", "set")
+
+
+def test_numbered_scans_are_counted(shop: Shop) -> None:
+    shop.run("Nr,Code\n1,CUP\n2,CUP\n3,CUP\n", "set")
+    assert shop.cups == 3
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["Lista\nTuote;Kpl\nCUP;7\n", "CUP;7\n", '{"a": "CUP", "b": 7}', "Qty,Menge\nCUP,7\n"],
+)
+def test_corrected_draft_reads_an_unfamiliar_file(shop: Shop, text: str) -> None:
+    shop.path.write_text(text)
+    found = draft(shop.path, "receive", ["main"])
+    assert [*found.samples.values()] == [["CUP"], ["7"]]
+    roles = dict(zip(found.unconfirmed, found.roles, strict=False))
+    shop.run(text, layout=evolve(found.layout, columns=roles))
+    assert shop.cups == 107
+
+
+def test_daily_orders_need_one_layout(shop: Shop) -> None:
+    headings, layout = "Invoice,Code,Qty,Town\n", None
+    for day in ("1,CUP,2,Hull\n", "", "2,CUP,3,north\n3,CUP,1,Sale\n", ""):
+        layout = shop.run(headings + day, "orders", layout=layout).layout
+    assert shop.cups == 94
+
+
+def test_layout_loads_no_suggesting_code(shop: Shop) -> None:
+    layout = shop.run("Order,Code,Qty,Status\n1,CUP,2,Shipped\n", "orders").layout
+    script = f"""if True:
+        import sys
+        from distinv import InventoryStore, Layout
+        with InventoryStore() as store:
+            store.put_item("CUP")
+            store.receive({{"CUP": 2}})
+            assert store.import_file(sys.argv[1], kind="orders", layout={layout!r}).applied
+        assert "distinv.files.suggesting" not in sys.modules
+    """
+    subprocess.run([sys.executable, "-c", script, shop.path], check=True)
