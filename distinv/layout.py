@@ -57,6 +57,7 @@ class Layout:
     needs_location: bool = False
     """Whether a line without a location is rejected if other lines have one."""
     repeated_lines: Literal["once", "add"] | None = None
+    unmatched_returns: Literal["receive", "skip"] | None = None
     in_units: bool | None = None
     scans: bool = False
     """Whether each line stands for one unit."""
@@ -113,7 +114,7 @@ class Layout:
         tables += [("[[skip]]", rule) for rule in settings.pop("skip", ())]
         lines = _entries(settings)
         for title, table in tables:
-            lines += ["", title, *_entries(table)] if table else []
+            lines += ["", title, *_entries(table)] if table or title == "[columns]" else []
         return "\n".join([*lines, ""])
 
     @classmethod

@@ -165,7 +165,8 @@ def test_import_id_does_not_depend_on_the_layout(shop: Shop, text: str, columns:
 
 def test_guesses_cause_one_warning(shop: Shop, caplog: pytest.LogCaptureFixture) -> None:
     assert shop.run("SKU,Quantity\nCUP,1\n", guess=False).unconfirmed == ()
-    assert shop.run(text := "SKU,Qty,Price\nCUP,1,3\n").unconfirmed == ("Qty", "Price")
+    text = "SKU,Qty,Price\nCUP,1,3\n"
+    assert shop.run(text).unconfirmed == ("Qty", "Price")
     with pytest.raises(AnswerNeeded) as asked:
         shop.run(text, guess=False)
     assert [each.subject for each in asked.value.questions] == ["Qty", "Price"]
@@ -209,10 +210,17 @@ def test_corrected_draft_reads_an_unfamiliar_file(shop: Shop, text: str) -> None
 
 
 def test_daily_orders_need_one_layout(shop: Shop) -> None:
-    headings, layout = "Invoice,Code,Qty,Town\n", None
-    for day in ("1,CUP,2,Hull\n", "", "2,CUP,3,north\n3,CUP,1,Sale\n", ""):
-        layout = shop.run(headings + day, "orders", layout=layout).layout
-    assert shop.cups == 94
+    headings = "Invoice,Code,Qty,Town\n"
+    layout = shop.run(headings, "orders", unmatched_returns="receive").layout
+    for day in ("1,CUP,2,Hull\n", "", "2,CUP,3,north\n3,CUP,1,Sale\n", "C9,CUP,-10,Hull\n"):
+        assert shop.run(headings + day, "orders", layout=layout).errors == ()
+    assert shop.cups == 104
+
+
+def test_layout_of_an_empty_json_file_can_be_saved(shop: Shop) -> None:
+    layout = shop.run("[]").layout
+    assert layout is not None
+    assert Layout.from_toml(layout.to_toml()) == layout
 
 
 def test_layout_loads_no_suggesting_code(shop: Shop) -> None:

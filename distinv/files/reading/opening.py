@@ -79,7 +79,12 @@ def open_by_layout(
     """
     layout = _overridden(layout, options)
     _check_layout(layout, wanted, purpose.partition(" ")[0])
-    options = evolve(options, statuses=layout.statuses, repeated_lines=layout.repeated_lines)
+    options = evolve(
+        options,
+        statuses=layout.statuses,
+        repeated_lines=layout.repeated_lines,
+        unmatched_returns=options.unmatched_returns or layout.unmatched_returns,
+    )
     # A file that was saved again as UTF-8 would also pass for text in a legacy encoding.
     is_detected = layout.encoding == "utf-8" or (layout.encoding and _charset(path) == "utf-8")
     encoding = options.encoding or (None if is_detected else layout.encoding)

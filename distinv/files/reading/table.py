@@ -286,8 +286,15 @@ class Table:
         given = self.options.statuses or {}
         known = {word.strip().casefold() for word in given}
         words = {word: each for word, each in self.words.items() if word.casefold() not in known}
+        returns: Any = self.options.unmatched_returns
         decimal: Any = self.number_format.decimal or self.layout.decimal
-        return evolve(self.layout, statuses={**words, **given}, decimal=decimal, in_units=in_units)
+        return evolve(
+            self.layout,
+            statuses={**words, **given},
+            decimal=decimal,
+            in_units=in_units,
+            unmatched_returns=returns,
+        )
 
     @property
     def is_plain(self) -> bool:
