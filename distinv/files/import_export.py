@@ -18,6 +18,7 @@ from distinv.errors import (
     IdempotencyKeyReused,
     InsufficientStock,
     InvalidRequest,
+    InvalidSku,
     ItemDiscontinued,
     NotFound,
     OutcomeUnknown,
@@ -186,8 +187,9 @@ async def _check_rows_above(backend: Backend, table: Table) -> None:
         cells = [*map(str, row.cells), *[""] * len(table.headings)]
         sku = clean(cells[columns.cells["sku"][0]])
         has_amount = table.has_scans or any(number_of(cells[at]) is not None for at in amounts)
-        if has_amount and not (await backend.query(query_builders.unknown([sku]))).skus:
-            raise above_headings(row.line, table.heading_line)
+        with suppress(InvalidSku):
+            if has_amount and not (await backend.query(query_builders.unknown([sku]))).skus:
+                raise above_headings(row.line, table.heading_line)
 
 
 def _check_target(target: Path, source: Path) -> None:

@@ -73,7 +73,7 @@ def test_layout_survives_an_editor(tmp_path: Path, encoding: str) -> None:
         ('"receive"', '"set"', "is for the kind 'set'"),
         ("kind", 'decimal = ";"\nkind', "invalid decimal: choose one of"),
         ("kind", 'seperator = ";"\nkind', "unknown setting 'seperator'"),
-        ("kind", "scans = true\nkind", "only one of"),
+        ('"ignore"', '"quantity@north"', "cannot have both"),
         ("kind", "heading_row = 0\nkind", "column 1"),
         ("kind", 'encoding = "ansii"\nkind', "unsupported encoding"),
         ('"ignore"', '"ignore"\ndecimal = ","', "belongs above"),
@@ -130,6 +130,11 @@ def test_decimal_mark_holds_unless_the_file_contradicts_it(shop: Shop) -> None:
     assert shop.cups == 103
 
 
+def test_later_prices_reveal_the_decimal_mark(shop: Shop) -> None:
+    shop.run("Code;Qty;Price\nCUP;1.200;3,50\n", layout=shop.run("Code;Qty;Price\n").layout)
+    assert shop.cups == 1_300
+
+
 @pytest.mark.parametrize("encoding", ["cp1250", "utf-8"])
 def test_saved_encoding_gives_way_only_to_unicode(shop: Shop, encoding: str) -> None:
     text = "sku,on_hand\nČAJ,1\n"
@@ -140,7 +145,7 @@ def test_saved_encoding_gives_way_only_to_unicode(shop: Shop, encoding: str) -> 
 def test_sheet_may_be_renamed_unless_it_is_the_location(shop: Shop) -> None:
     monday = shop.run(data := shop.workbook("Monday"))
     assert shop.run(data, layout=monday.layout).replayed == 1
-    shop.run(shop.workbook("Tuesday"), layout=monday.layout)
+    assert "'Tuesday'" in shop.run(shop.workbook("Tuesday"), layout=monday.layout).notes[0]
     assert shop.cups == 104
     north = shop.run(shop.workbook("North")).layout
     with pytest.raises(AnswerNeeded, match="sheet"):
@@ -181,7 +186,7 @@ def test_data_above_the_headings_is_rejected(shop: Shop, above: str) -> None:
 
 
 def test_title_above_the_headings_is_reported(shop: Shop) -> None:
-    report = shop.run("Delivery,4711\nCode,Qty\nCUP,1\n")
+    report = shop.run(f"Delivery,4711\n,5\n{'x' * 900},6\nCode,Qty\nCUP,1\n")
     assert (report.applied, "Delivery 4711" in report.notes[0]) == (1, True)
 
 
@@ -192,8 +197,11 @@ def test_unclear_numbers_are_neither_scans_nor_stock(shop: Shop, heading: str) -
 
 
 def test_numbered_scans_are_counted(shop: Shop) -> None:
-    shop.run("Nr,Code\n1,CUP\n2,CUP\n3,CUP\n", "set")
-    assert shop.cups == 3
+    text = "Nr,Code\n1,CUP\n2,CUP\n3,CUP\n"
+    layout = shop.run(text).layout
+    assert shop.cups == 103
+    shop.run(text, layout=layout, columns={"Nr": "quantity"}, import_id="corrected")
+    assert shop.cups == 109
 
 
 @pytest.mark.parametrize(

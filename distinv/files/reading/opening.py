@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from itertools import islice, pairwise, takewhile
+from itertools import islice, pairwise, takewhile, zip_longest
 from pathlib import Path
 from typing import Any, get_args
 
@@ -44,6 +44,8 @@ from distinv.model import Question, StatusMeaning
 FORMATS = ("csv", "json", "jsonl", "xlsx")
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
+_PRICED_ROWS = 1_000
+"""Number of rows whose prices can reveal a decimal mark that the layout lacks."""
 
 
 def check_options(options: ReadingOptions) -> None:
@@ -77,7 +79,7 @@ def open_by_layout(
 
     The `options` override the layout, and `purpose` is included in the file's digest.
     """
-    layout = _overridden(layout, options)
+    layout = _overridden(layout, options, wanted.amount)
     _check_layout(layout, wanted, purpose.partition(" ")[0])
     options = evolve(
         options,
@@ -108,6 +110,12 @@ def open_by_layout(
     if table.is_json and "lot" in layout.columns.values():
         table.columns = evolve(table.columns, has_lots=True)
     finish_opening(table, path, content, name)
+    if layout.sheet and table.layout.sheet not in (layout.sheet, options.sheet):
+        table.notes.append(f"read sheet {name!r}, because there is no sheet {layout.sheet!r}")
+    if not (layout.decimal or table.is_json):
+        rows = [row.cells for row in islice(table.cell_rows(), _PRICED_ROWS)]
+        for heading, cells in zip(table.headings, zip_longest(*rows), strict=False):
+            table.number_format.note_prices(heading, cells)
     if doubt is not None:
         if not all(str(row.values).isascii() for row in table.rows()):
             raise doubt
@@ -115,7 +123,7 @@ def open_by_layout(
     return table
 
 
-def _overridden(layout: Layout, options: ReadingOptions) -> Layout:
+def _overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
     given, roles = options.columns or {}, dict(layout.columns)
     if isinstance(given, Sequence):
         given = dict(zip(labels_of([""] * len(given)), given, strict=True))
@@ -132,6 +140,7 @@ def _overridden(layout: Layout, options: ReadingOptions) -> Layout:
         columns={label: role or IGNORE for label, role in roles.items()},
         statuses={**words, **(options.statuses or {})},
         repeated_lines=repeated,
+        scans=layout.scans and not any(role.startswith(amount) for role in roles.values()),
     )
 
 
@@ -149,10 +158,8 @@ def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
             raise InvalidRequest(f"column {label!r:.60} in the layout: {error}{advice}") from None
     columns = columns_of(dict(enumerate(layout.columns.values())), wanted)
     missing = columns.missing(wanted)
-    if sum([layout.scans, bool(columns.by_location), wanted.amount in columns.cells]) > 1:
-        raise InvalidRequest(
-            f"the layout must have only one of {wanted.amount}, {wanted.amount}@LOCATION and scans"
-        )
+    if columns.by_location and wanted.amount in columns.cells:
+        raise InvalidRequest(f"a layout cannot have both {wanted.amount} and {wanted.amount}@…")
     # The layout of an empty JSON file has no columns yet.
     if missing and layout.columns and not (layout.scans and missing == [wanted.amount]):
         raise InvalidRequest(f"the layout has no column for {missing[0]}; give a column that role")

@@ -378,7 +378,7 @@ class Table:
     ) -> None:
         """Observe a line that has been read. `parts` has its values for each location."""
         for at in reader.columns.unused:
-            if cells[at] not in ("", [], {}):
+            if cells[at] not in ("", [], {}) and at not in reader.nameless:
                 self._new_keys[label_of(reader.headings, at)] = None
 
     def _finish(self, questions: Sequence[Question]) -> None:
