@@ -32,8 +32,8 @@ from distinv.files.booking.reimport import id_after_undos, still_booked, was_use
 from distinv.files.checking.barcodes import CodeLookup
 from distinv.files.checking.names import Names
 from distinv.files.checking.preview import Key, key_of
-from distinv.files.orders.order_booking import OrderBooking
-from distinv.files.orders.order_import import OrderImport
+from distinv.files.orders.booking import OrderBooking
+from distinv.files.orders.importing import OrderImport
 from distinv.files.reading.cell_formats import clean, number_of
 from distinv.files.reading.import_rows import kind_of
 from distinv.files.reading.opening import above_headings, check_options, open_by_layout

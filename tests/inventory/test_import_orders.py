@@ -16,7 +16,7 @@ from distinv import ImportReport, InventoryStore, StatusCount, calls
 from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 from distinv.errors import InvalidRequest
-from distinv.files.orders import order_ledger
+from distinv.files.orders import ledger as order_ledger
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 

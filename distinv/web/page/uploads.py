@@ -11,7 +11,7 @@ from typing import Any
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
-from distinv.files.orders.order_booking import RECORDS_CANCELLATIONS
+from distinv.files.orders.booking import RECORDS_CANCELLATIONS
 from distinv.files.reading.import_rows import FILE_KINDS
 from distinv.model import Answer, Count, Question
 from distinv.web.bodies import FILE_BYTES_MAX

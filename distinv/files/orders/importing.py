@@ -24,10 +24,10 @@ from distinv.files.booking.import_history import note_of_import
 from distinv.files.booking.importing import BATCH_BYTES, Import
 from distinv.files.checking.names import Problem
 from distinv.files.checking.preview import Key, key_of
-from distinv.files.orders.order_ledger import AMENDED, CANCELLED, order_key
-from distinv.files.orders.order_pass import OrderPass
-from distinv.files.orders.order_plan import UNSOLD, Order, Plan, TakeBack, sale_named, units_of
-from distinv.files.orders.order_statuses import Role, Status, Verdict, status_question
+from distinv.files.orders.first_pass import OrderPass
+from distinv.files.orders.ledger import AMENDED, CANCELLED, order_key
+from distinv.files.orders.plan import UNSOLD, Order, Plan, TakeBack, sale_named, units_of
+from distinv.files.orders.statuses import Role, Status, Verdict, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.first_pass import FirstPass

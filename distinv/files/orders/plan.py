@@ -15,8 +15,8 @@ from attrs import Factory, define
 from msgspec.structs import replace
 
 from distinv.files.checking.preview import Key
-from distinv.files.orders.order_ledger import AMENDED, Booked, OrderLedger, by_sku
-from distinv.files.orders.order_statuses import Role, Status, status_question
+from distinv.files.orders.ledger import AMENDED, Booked, OrderLedger, by_sku
+from distinv.files.orders.statuses import Role, Status, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import ReadingOptions

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest
 from distinv.files.booking.tally import Tally
-from distinv.files.orders.order_statuses import OrderStatuses, Place
+from distinv.files.orders.statuses import OrderStatuses, Place
 from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import FileKind, ImportRow

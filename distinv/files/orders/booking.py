@@ -32,9 +32,9 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.files.booking.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, in_parts
-from distinv.files.orders.order_import import OrderImport, moved_back
-from distinv.files.orders.order_ledger import Booked, OrderLedger, order_key
-from distinv.files.orders.order_plan import Order, Plan, Planner, sale_named
+from distinv.files.orders.importing import OrderImport, moved_back
+from distinv.files.orders.ledger import Booked, OrderLedger, order_key
+from distinv.files.orders.plan import Order, Plan, Planner, sale_named
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
