@@ -540,7 +540,7 @@ class ImportReport:
     """Seq of the last command sent, or 0 if none was sent."""
     dry_run: bool = False
     without_effect: int = 0
-    """Number of lines that need no action: totals, and lines with an empty or zero quantity."""
+    """Number of lines that need no action, such as titles, totals and lines without a quantity."""
     notes: tuple[str, ...] = ()
     """Human-readable notes on what was detected or assumed while reading the file."""
     unused_columns: tuple[str, ...] = ()

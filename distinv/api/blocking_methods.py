@@ -2558,7 +2558,7 @@ class BlockingInventory:
             archived_orders: Treatment of an order that may have been booked in the archived part
                 of the history.
             unmatched_returns: Treatment of a return whose sale is not found.
-            repeated_lines: Treatment of an item that an order lists under several statuses.
+            repeated_lines: Treatment of an item that an order or a list of stock repeats.
             reference_prefix: Text to put before each order reference, for order numbers that
                 restart or that several shops use.
             after_undo: Whether a file that was only partly undone is booked in full, or only as

@@ -81,12 +81,47 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["direction"],
         {"CUP": 45, "JUG": 53},
     ),
-    "unknown directions": (
+    "unknown types of movement": (
         "adjust",
-        "sku,qty,Suunta / CUP,5,ulos / JUG,3,sisään",
-        "Suunta",
-        ["direction", "add", "subtract"],
+        "sku,qty,Type / CUP,5,WA / JUG,3,WE",
+        "Type",
+        ["direction", "subtract", "add"],
         {"CUP": 45, "JUG": 53},
+    ),
+    "goods on their way": (
+        "receive",
+        "sku,qty,Status / CUP,5,In transit",
+        "Status",
+        ["ign"],
+        {"CUP": 55},
+    ),
+    "goods not delivered": (
+        "receive",
+        "sku,qty,Lieferstatus / CUP,5,noch nicht geliefert",
+        "Lieferstatus",
+        ["direction", "skip"],
+        {},
+    ),
+    "flag of an arrival": (
+        "receive",
+        "sku,qty,Received? / CUP,5,no",
+        "Received?",
+        ["direction", "skip"],
+        {},
+    ),
+    "unit that is a pack": (
+        "receive",
+        "sku,qty,Bestelleinheit / CUP,5,Karton",
+        "Bestelleinheit",
+        ["ignore"],
+        {"CUP": 55},
+    ),
+    "refused order": (
+        "orders",
+        "Order,sku,qty,Review status / 1,CUP,2,Refused",
+        "Review status",
+        ["ignore"],
+        {"CUP": 48},
     ),
     "only outgoing lines": ("adjust", "sku,qty,X / CUP,5,Abgang", "X", ["direction"], {"CUP": 45}),
     "sale as a reason": ("adjust", "sku,qty,reason / CUP,5,sale", "reason", ["dir"], {"CUP": 45}),
@@ -111,34 +146,13 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["subtract"],
         {"CUP": 55, "JUG": 51},
     ),
-    "part of the quantity": (
-        "receive",
-        "sku,qty,Palautettu / CUP,9,1",
-        "Palautettu",
-        ["as the quantity"],
-        {"CUP": 51},
-    ),
     "pack size": ("receive", "sku,qty,VPE / CUP,2,12", "VPE", ["multiply"], {"CUP": 74}),
-    "count": (
-        "set",
-        "sku,Stock,Laskettu / CUP,50,47 / JUG,50,52",
-        "Laskettu",
-        ["as the quantity"],
-        {"CUP": 47, "JUG": 52},
-    ),
     "count that is far off": (
         "set",
         "sku,Stock,Zählung / CUP,40,2",
         "Zählung",
         ["ign"],
         {"CUP": 40},
-    ),
-    "tracking flag": (
-        "set",
-        "sku,Stock,Seuranta / CUP,0,no / JUG,4,yes",
-        "Seuranta",
-        ["with a no"],
-        {"JUG": 4},
     ),
     "tracking flag that is empty for no": (
         "set",
@@ -154,13 +168,6 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         "Whse Code",
         ["location"],
         {"CUP@N1": 7},
-    ),
-    "column that tells lines apart": (
-        "set",
-        "sku,Stock,Paikka / CUP,7,Oulu / CUP,8,Turku",
-        "Paikka",
-        ["location"],
-        {"CUP@Oulu": 7, "CUP@Turku": 8},
     ),
     "values that name places": (
         "set",
@@ -183,13 +190,6 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["per location"],
         {"CUP@Oost": 7, "CUP@West": 2},
     ),
-    "second location after the first was chosen": (
-        "set",
-        "sku,Oulu,Turku / CUP,7,2",
-        "on_hand",
-        ["use 'Oulu'", "per location"],
-        {"CUP@Oulu": 7, "CUP@Turku": 2},
-    ),
     "delivery to two locations": (
         "receive",
         "sku,Qty,Qty harbour / CUP,1,20",
@@ -197,39 +197,11 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["per location"],
         {"CUP": 51, "CUP@harbour": 70},
     ),
-    "sizes of one code": (
-        "set",
-        "sku,Stock,Talla / CUP,7,38 / CUP,2,40",
-        "Talla",
-        ["append"],
-        {"CUP-38": 7, "CUP-40": 2},
-    ),
-    "colours in a delivery": (
-        "receive",
-        "sku,qty,Colour / CUP,7,red / CUP,2,blue",
-        "Colour",
-        ["ignore"],
-        {"CUP": 59},
-    ),
-    "directions under a vague heading": (
-        "adjust",
-        "sku,qty,Code / CUP,5,WA / JUG,3,WE",
-        "Code",
-        ["direction", "subtract", "add"],
-        {"CUP": 45, "JUG": 53},
-    ),
     "directions as 1 and -1": (
         "adjust",
         "sku,qty,Flow / CUP,5,-1 / JUG,3,1",
         "Flow",
         ["direction"],
-        {"CUP": 45, "JUG": 53},
-    ),
-    "reasons of movements without signs": (
-        "adjust",
-        "sku,qty,Grund / CUP,5,Diebstahl / JUG,3,Fund",
-        "Grund",
-        ["direction", "subtract", "add"],
         {"CUP": 45, "JUG": 53},
     ),
     "loss as a category": (
@@ -297,20 +269,6 @@ ASKED: dict[str, tuple[str, str, str, list[str], dict[str, int]]] = {
         ["status"],
         {"CUP": 48},
     ),
-    "unknown statuses": (
-        "orders",
-        "Order,sku,qty,Tila / 1,CUP,2,valmis / 2,JUG,3,peruttu",
-        "Tila",
-        ["ignore"],
-        {"CUP": 48, "JUG": 47},
-    ),
-    "flag on orders": (
-        "orders",
-        "Order,sku,qty,Test order / 1,CUP,2, / 2,JUG,3,yes",
-        "Test order",
-        ["skip"],
-        {"CUP": 48},
-    ),
     "date of a cancellation": (
         "orders",
         "Order,sku,qty,Date d'annulation / 1,CUP,2, / 2,JUG,3,2026-03-01",
@@ -362,9 +320,9 @@ READ: dict[str, tuple[str, str, dict[str, int]]] = {
         "sku,Stock at Harbour,Min stock harbour,Stock value / CUP,7,2,30",
         {"CUP@harbour": 7},
     ),
-    "colour that is the same for each code": (
+    "colours in a delivery": (
         "receive",
-        "sku,qty,Colour / CUP,1,red / CUP,2,red / JUG,3,blue",
+        "sku,qty,Colour / CUP,1,red / CUP,2,green / JUG,3,blue",
         {"CUP": 53, "JUG": 53},
     ),
     "type with known directions": (
@@ -468,6 +426,105 @@ def test_import_does_not_ask_about_a_clear_file(
     kind, text, levels = case
     assert store.import_file(written(tmp_path, text), kind=kind).errors == ()
     assert changes(store) == levels
+
+
+@pytest.mark.parametrize(
+    ("kind", "heading", "first", "second"),
+    [
+        ("receive", "Delay", "1", "-1"),
+        ("receive", "Line count", "2", "2"),
+        ("receive", "Herkunft", "AUS", "DE"),
+        ("receive", "Status", "Posted", "Posted"),
+        ("adjust", "Suunta", "ulos", "sisään"),
+        ("set", "Laskettu", "4", "3"),
+        ("set", "Days since count", "4", "3"),
+        ("set", "Paikka", "Oulu", "Turku"),
+        ("orders", "State", "OK", "TX"),
+        ("orders", "Visitor", "New", "Returning"),
+        ("orders", "Newsletter", "yes", "no"),
+    ],
+)
+def test_unknown_contents_are_only_unconfirmed(
+    store: InventoryStore, tmp_path: Path, kind: Any, heading: str, first: str, second: str
+) -> None:
+    path = written(tmp_path, f"Order,sku,qty,{heading} / 1,CUP,5,{first} / 2,JUG,3,{second}")
+    assert heading in [each.subject for each in asked(store, path, kind, guess=False)]
+    report = store.import_file(path, kind=kind)
+    assert report.applied == 2
+    assert heading in report.unconfirmed
+
+
+@pytest.mark.parametrize("form", ["csv", "json"])
+@pytest.mark.parametrize(
+    "text",
+    ["sku,Stock,Erä / CUP,7,a / CUP,2,b", "sku,Stock,Erä,Shelf / CUP,7,a,S1 / CUP,2,b,S1"],
+)
+def test_repeated_lines_are_added_up_only_on_request(
+    store: InventoryStore, tmp_path: Path, text: str, form: str
+) -> None:
+    path = written(tmp_path, text, form)
+    report = store.import_file(path, kind="set", on_error="skip")
+    assert (report.refused, changes(store)) == (2, {})
+    add, locate, split = report.questions[0].answers
+    for options in (add.options, {"columns": {"Erä": "lot"}}):
+        assert store.import_file(path, kind="set", **options).applied == 2
+        assert changes(store) == {"CUP": 9}
+    store.import_file(path, kind="set", **locate.options)
+    assert changes(store) == {"CUP": 9, "CUP@a": 7, "CUP@b": 2}
+    assert store.import_file(path, kind="set", **split.options).new_items == ("CUP-a", "CUP-b")
+
+
+@pytest.mark.parametrize("has_layout", [False, True])
+@pytest.mark.parametrize(
+    ("text", "refused"),
+    [
+        ("sku,Stock / CUP,7 / JUG,2 / YHTEENSÄ,9", 1),
+        ("sku,Stock / N-1,7 / N-2,2 / 合計,9", 1),
+        ("sku,main,harbour / CUP,7,1 / JUG,2,1 / Celkem,9,2", 1),
+        ("sku,Stock / CUP,7 / JUG,2 / Bowl,8", 0),
+        ("sku,Stock / PAN,7 / POT,2 / LID,9", 0),
+        ("sku,Stock / PAN,7 / CUP,2 / JUG,9", 0),
+    ],
+)
+def test_sum_in_the_last_line_does_not_become_an_item(
+    store: InventoryStore, tmp_path: Path, text: str, refused: int, has_layout: bool
+) -> None:
+    path = written(tmp_path, text)
+    layout = store.import_file(path, kind="set", dry_run=True).layout if has_layout else None
+    assert store.import_file(path, kind="set", layout=layout).refused == refused
+    assert store.import_file(path, kind="set", layout=layout, create=True).applied == 3
+
+
+@pytest.mark.parametrize("step", [1, 10])
+def test_line_numbers_do_not_become_items(store: InventoryStore, tmp_path: Path, step: int) -> None:
+    path = written(tmp_path, f"Artikel,Malli,Stock / {step},P-7,5 / {2 * step},P-9,6")
+    settle(store, path, "set", "Malli")
+    assert changes(store) == {"P-7": 5, "P-9": 6}
+
+
+def test_numbered_items_without_other_codes_are_created(
+    store: InventoryStore, tmp_path: Path
+) -> None:
+    settle(store, written(tmp_path, "Item no,Product,Stock / 1,Tea,5 / 2,Rice,6"), "set")
+    assert changes(store) == {"1": 5, "2": 6}
+
+
+@pytest.mark.parametrize(
+    ("text", "counts"),
+    [
+        ("Report / sku,Stock / CUP,7 / sku,Stock / JUG,x / PAN,", (5, 1, 1, 3)),
+        ("sku,Lot,main,harbour / CUP,a,1, / CUP,b,,2 / CUP,c,3,4", (3, 3, 0, 0)),
+        ("sku,Lot,main,harbour / CUP,a,1, / CUP,b,1,2", (2, 2, 0, 0)),
+    ],
+)
+def test_report_counts_every_row_once(
+    store: InventoryStore, tmp_path: Path, text: str, counts: tuple[int, ...]
+) -> None:
+    columns = {"Lot": "lot"} if "Lot" in text else None
+    report = store.import_file(
+        written(tmp_path, text), kind="set", on_error="skip", columns=columns
+    )
+    assert (report.lines, report.applied, report.refused, report.without_effect) == counts
 
 
 def test_evidence_in_the_last_line_of_a_long_file_counts(

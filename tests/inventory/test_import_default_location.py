@@ -41,10 +41,7 @@ def written(folder: Path, text: str) -> Path:
         ("set", "sku,qty,Whse code / CUP,5,Oulu / JUG,6,Oulu", "Oulu"),
         ("set", "sku,qty,Physical location / CUP,5,Ulm / JUG,6,Hof", "Ulm"),
         ("receive", "sku,qty,Whse code / CUP,5,N1 / JUG,6,N2", "N1"),
-        ("set", "sku,qty,Paikka / CUP,5,T01 / CUP,6,T02", "T01"),
-        ("set", "sku,qty,Paikka,Batch / CUP,5,Oulu,7 / CUP,6,Pori,7", "Oulu"),
         ("set", "sku,qty,Paikka / CUP,5,Oulu / JUG,6,main", "Oulu"),
-        ("receive", "sku,qty,Paikka / CUP,5,Oulu / CUP,6,Pori", "Oulu"),
         ("set", "Stock Branch South! sku,qty / CUP,5", "Branch South"),
         ("set", "Filiale 2! sku,qty / CUP,5", "Filiale 2"),
         ("receive", "Date:,1 May,Warehouse:,Leeds / sku,qty / CUP,5", "Leeds"),
@@ -108,4 +105,3 @@ def test_report_says_that_the_default_location_was_assumed(
     assert store.level("CUP").on_hand == 5
     notes = [note for note in report.notes if "booked at 'main'" in note]
     assert len(notes) == is_noted
-    assert all(repr(heading) in note for note in notes for heading in report.unused_columns)

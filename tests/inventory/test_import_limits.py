@@ -38,7 +38,7 @@ BAD_LINES = {
     "run of blanks": (HEAD + "MUG,1" + " " * LONG + "(see note)", "is not a number"),
     "run of digits": (HEAD + "MUG," + "1" * 5_000, "is not a number"),
     "sum beyond 64 bits": (
-        "sku,on_hand,lot\n" + f"MUG,{2**63 - 1},a\n" * 3,
+        "sku,on_hand,lot\n" + "".join(f"MUG,{2**63 - 1},{lot}\n" for lot in "abc"),
         "A stock level must be",
     ),
     "long JSON number": ('[{"sku": "A", "on_hand": ' + "1" * 5_000 + "}]", "invalid JSON"),

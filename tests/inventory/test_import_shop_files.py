@@ -319,7 +319,7 @@ REJECTED: dict[str, tuple[str, str, str]] = {
     "two lines for one level": (
         "set",
         "sku,on_hand\nMUG,1\nMUG,2\n",
-        "keep only one of the two lines",
+        "Add up such lines",
     ),
     "order without a reference": (
         "orders",

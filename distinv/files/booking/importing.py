@@ -38,6 +38,7 @@ from distinv.errors import (
 from distinv.files.booking.reimport import without_booked
 from distinv.files.booking.rejected_lines import write_rejected
 from distinv.files.booking.tally import ERRORS_KEPT, Tally
+from distinv.files.checking.false_items import check_line_numbers, final_sum
 from distinv.files.checking.item_details import ItemDetails
 from distinv.files.checking.names import Names, Problem
 from distinv.files.checking.preview import Key, Preview, key_of
@@ -206,6 +207,10 @@ class Import:
                 items.setdefault(sku, (InvalidRequest.code, text))
         if self.is_rerun:
             items, locations = {sku: text for sku, text in items.items() if is_total(sku)}, {}
+        if names.has_new and not table.is_export and not table.options.create:
+            check_line_numbers(table, names)
+            if self.kind.name == "set" and not table.has_scans:
+                items |= final_sum(self._rows(), names, self.first_pass.last_sku)
         if self._claims is not None:
             more_items, more_locations = names.forbidden(self._claims)
             items, locations = {**items, **more_items}, {**locations, **more_locations}
@@ -451,17 +456,17 @@ class Import:
             self.tally.replayed += self.tally.count({row.line for row in sent})
 
     def report(self, changes: Sequence[LevelChange], *, dry_run: bool) -> ImportReport:
-        new = self._new()
+        new, titles = self._new(), len(self._table.above) + len(self._table.repeated_headings)
         return ImportReport(
             self.import_id,
-            self.first_pass.lines,
+            self.first_pass.lines + titles,
             self.tally.applied,
             self.tally.replayed,
             self.tally.count(self.tally.rejected),
             self.tally.errors,
             self._seq,
             dry_run,
-            without_effect=self.tally.count(self.tally.ignored),
+            without_effect=self.tally.count(self.tally.ignored) + titles,
             notes=tuple(dict.fromkeys(self._notes())),
             unused_columns=self._table.unused,
             new_item_count=len(new),
@@ -484,6 +489,8 @@ class Import:
 
     def _notes(self) -> Iterator[str]:
         yield from self._table.notes
+        if lines := self._table.repeated_headings:
+            yield f"ignored the lines that repeat the headings (see line {min(lines)})"
         yield from self.first_pass.notes
         yield from self.details.notes
         if self._units.note:

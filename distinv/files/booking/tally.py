@@ -89,8 +89,8 @@ class Tally:
 
     def count(self, lines: Collection[int]) -> int:
         """Return the number of file lines that these rows represent, including merged lines."""
-        merged = self.merged
-        return len(lines) + (sum([len(merged.get(at, ())) for at in lines]) if merged else 0)
+        further = [self.merged[at] for at in lines if at in self.merged] if self.merged else ()
+        return len({*lines}.union(*further) if further else lines)
 
     @property
     def settled(self) -> int:

@@ -10,12 +10,13 @@ from distinv.errors import AnswerNeeded, InvalidQuantity, InvalidRequest
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.item_details import ItemDetails
 from distinv.files.checking.preview import Key, key_of
-from distinv.files.questions import asking
+from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import is_total, total_of
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Row, Table
 from distinv.files.reading.words import FRACTIONAL_UNITS, PIECES
+from distinv.layout import IGNORE
 from distinv.model import MAIN, Question
 
 PAUSE_ROWS = 5_000
@@ -38,7 +39,12 @@ class FirstPass:
         """Whether the file may contain a negative quantity."""
         self._last_active_line = 0
         """Number of the most recent line that was neither rejected nor ignored."""
-        self._adds_up = kind.name == "set" and (table.has_scans or table.columns.has_lots)
+        adds_all = table.has_scans or table.options.repeated_lines == "add"
+        self._adds_up = kind.name == "set" and (adds_all or table.columns.has_lots)
+        self._checks_lots = kind.name == "set" and not adds_all
+        self._lots: dict[tuple[str, ...], int] = {}
+        """The line of each lot of each level."""
+        self.last_sku = ""
         self._levels: dict[Key, list[ImportRow]] = {}
         """The rows that are to be added up."""
         self._repeats: dict[str, list[ImportRow]] = {}
@@ -97,6 +103,7 @@ class FirstPass:
             # There will be no report, so the error must also show what the lines have revealed.
             if self.table.is_json and error.questions[0].kind == "missing_column":
                 raise  # Every object was rejected for that reason.
+            self.tally.questions.pop(("repeated_level", ""), None)  # A column may explain them.
             questions = *error.questions, *self.tally.questions.values(), *self._unreadable
             raise asking(*questions) from None
 
@@ -104,6 +111,7 @@ class FirstPass:
         if (each := self._read_row(row)) is None:
             return
         self.details.note(row, each)
+        self.last_sku = each.sku
         if not self._adds_up:
             self._add(each, 0)
             return
@@ -145,6 +153,11 @@ class FirstPass:
                 self.notes["occurred_at was ignored in lines whose reason is not 'count'"] = None
                 del row.values["occurred_at"]
         each = self.kind.read(row)
+        if "lot" in row.values and self._checks_lots and not is_total(each.sku):
+            self._adds_up = True
+            first = self._lots.setdefault((*key_of(each), *map(str, row.values["lot"])), row.line)
+            if first != row.line:
+                raise asking(self._repeat(f"line {first} has the same lot or bin of {each.sku!r}"))
         if self._adds_up or self.kind.count:
             at = each.about.occurred_at_us
             if self._times.setdefault(key_of(each), at) != at:
@@ -203,11 +216,21 @@ class FirstPass:
         elif item is not None:
             self._repeats.setdefault(row.sku, []).append(row)
         else:
-            self._reject_repeat(row.line, f"{row.sku!r} already appears in line {first}")
-            self._reject_repeat(first, f"{row.sku!r} appears again in line {row.line}")
+            for line, cause in (
+                (row.line, f"{row.sku!r} already appears in line {first}"),
+                (first, f"{row.sku!r} appears again in line {row.line}"),
+            ):
+                self.tally.reject(line, InvalidRequest.code, self._repeat(cause))
 
-    def _reject_repeat(self, line: int, cause: str) -> None:
-        self.tally.reject(line, InvalidRequest.code, f"{cause}; keep only one of the two lines")
+    def _repeat(self, cause: str) -> Question:
+        """Ask about two lines for one level. No answer drops either of them."""
+        answers = [answer("add up such lines", repeated_lines="add")]
+        is_placed = self.table.heading_for("location") or self.table.columns.by_location
+        for label in [at for at, role in self.table.unconfirmed.items() if role == IGNORE][:3]:
+            for role in ("variant",) if is_placed else ("location", "variant"):
+                answers.append(answer(f"read {label!r:.60} as the {role}", columns={label: role}))
+        text = f"{cause}; the lines may be parts of its stock, or its stock at different times"
+        return Question("repeated_level", "", text, tuple(answers))
 
     def _merge_repeated_items(self) -> None:
         """Merge the lines of an item, such as one per location, unless they contradict."""
@@ -219,7 +242,7 @@ class FirstPass:
                 new = {name: at for name, at in fields.items() if at not in (None, known[name])}
                 if others := [name for name in new if known[name] is not None]:
                     cause = f"{row.sku!r} already appears with another value for {others[0]}"
-                    self._reject_repeat(row.line, cause)
+                    self.tally.reject(row.line, InvalidRequest.code, f"{cause}; correct one line")
                     continue
                 self.tally.merge(first.line, row.line)
                 self.notes["lines with the same SKU were merged"] = None

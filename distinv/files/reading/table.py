@@ -232,6 +232,7 @@ class Table:
     heading_line: int = 0
     above: list[CellRow] = field(factory=list)
     """The rows above the headings."""
+    repeated_headings: set[int] = field(factory=set)
     words: dict[str, str] = field(factory=dict)
     """The meanings that were guessed for the file's statuses and directions."""
     unconfirmed: dict[str, str] = field(factory=dict)
@@ -420,6 +421,7 @@ class Table:
                     continue
                 problem = problem or unreadable
             if cells and cells == reader.headings:
+                self.repeated_headings.add(row.line)
                 continue  # The headings are repeated on each printed page.
             if len(cells) > width:
                 problem = problem or reader.problem(cells)

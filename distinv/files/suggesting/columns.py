@@ -35,13 +35,13 @@ from distinv.files.suggesting.topics import topic_of
 from distinv.model import Question
 
 
-def competition(column: str, labels: Sequence[str], detail: str = "") -> Question:
+def competition(column: str, labels: Sequence[str]) -> Question:
     """Return the question which of several columns is the column called `column`."""
     answers = [
         answer(f"use {label!r:.60}", columns=dict.fromkeys(labels, "") | {label: column})
         for label in labels
     ]
-    text = f"both {labels[0]!r:.60} and {labels[1]!r:.60} could be the {column} column{detail}"
+    text = f"both {labels[0]!r:.60} and {labels[1]!r:.60} could be the {column} column"
     return Question("competing_columns", column, text, tuple(answers))
 
 
@@ -133,7 +133,7 @@ def _add_known(
         cells=cells,
         by_location=by_location,
         unused=_rest(chosen.unused, cells, by_location),
-        has_lots=any(heading_of(each) in LOTS for each in headings),
+        has_lots=any(heading_of(headings[at]) in LOTS for at in _rest(range(len(headings)), cells)),
         guesses_locations="location" in cells.keys() - chosen.mapped
         and heading_of(headings[cells["location"][0]]) != "location",
     )

@@ -13,7 +13,7 @@ from attrs import define, evolve, field
 from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
 from distinv.files.questions import answer, asking
-from distinv.files.reading.cell_formats import NumberFormat, clean
+from distinv.files.reading.cell_formats import clean
 from distinv.files.reading.columns import (
     Columns,
     heading_of,
@@ -23,15 +23,14 @@ from distinv.files.reading.columns import (
 )
 from distinv.files.reading.table import Row, RowReader, Table
 from distinv.files.suggesting.columns import find_columns
-from distinv.files.suggesting.evidence import Evidence, watched
-from distinv.files.suggesting.headings import LOTS, direction_of, matches
+from distinv.files.suggesting.evidence import Evidence
+from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.missing_columns import choices, missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock, section_place
-from distinv.files.suggesting.topics import topic_of
+from distinv.files.suggesting.topics import names_lot, topic_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import MAIN, Question
 
-_COLUMNS_SHOWN = 6
 _SAMPLED_ROWS = 50
 """Number of rows from which the answers to a question about an empty column are drawn."""
 _ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
@@ -52,8 +51,6 @@ class GuessedTable(Table):
     """The first line for each reason why a row is unusable, or None once a row is usable."""
     _is_placed: bool = False
     _section: tuple[int, str] | None = None
-    _last: tuple[RowReader | None, bool] = None, False
-    """The latest reader, and whether it has columns to watch."""
 
     def find_columns(self, headings: Sequence[str]) -> Columns:
         """Identify the columns from `headings`. Raises InvalidRequest if they are ambiguous."""
@@ -74,7 +71,7 @@ class GuessedTable(Table):
         roles = {at: IGNORE for at, heading in enumerate(headings) if heading.strip()}
         adds_up = columns.has_lots and self.kind == "set"
         if adds_up and not system:
-            roles |= {at: "lot" for at in columns.unused if heading_of(headings[at]) in LOTS}
+            roles |= {at: "lot" for at in columns.unused if names_lot(headings[at])}
         order = [*range(len(headings))]
         located = {f"{self.wanted.amount}@{name}": at for name, at in columns.by_location.items()}
         for role, positions in {**columns.cells, **located}.items():
@@ -132,9 +129,7 @@ class GuessedTable(Table):
         return direction_of(word)
 
     def rows(self) -> Iterator[Row]:
-        # A price in JSON has a decimal point in every country.
-        prices = NumberFormat(None) if self.is_json else self.number_format
-        self._evidence = Evidence(self.kind, self.wanted, self.locations, prices.note_prices)
+        self._evidence = Evidence(self)
         self._reasons = {}
         return super().rows()
 
@@ -153,12 +148,8 @@ class GuessedTable(Table):
         ):
             name = section_place(cells, self.locations)
             self._section = (row.line, name) if name else None
-        if reader is not self._last[0]:
-            self._last = reader, bool(watched(self.kind, reader.columns)) and not self.is_listed
-        if not self._last[1]:
-            self._evidence.unwatched += 1
-        elif not row.problem and not row.skip:
-            self._evidence.add(reader.headings, reader.columns, cells, row.values)
+        if not row.problem and not row.skip and not self.is_listed:
+            self._evidence.add(reader, cells, row.values)
 
     def _finish(self, questions: Sequence[Question]) -> None:
         if self.is_json and self.headings and self._reader.missing:
@@ -201,13 +192,8 @@ class GuessedTable(Table):
             label = "" if self.is_listed else self.heading_for(amount)
             way = answer(f"book every line at {MAIN!r}", columns={label: f"{amount}@{MAIN}"})
             raise asking(Question("location", name, text, (way,) if label else ()))
-        ignored = [each for each in self.unused if topic_of(each) != "money"]
-        if ignored or self.has_title:
+        if self.has_title or any(topic_of(each) != "money" for each in self.unused):
             note = f"no location was read from the file, so every line is booked at {MAIN!r}"
-            if ignored and self.columns.system is None:
-                shown = ", ".join([f"{each!r:.40}" for each in ignored[:_COLUMNS_SHOWN]])
-                more = ", …" if ignored[_COLUMNS_SHOWN:] else ""
-                note += f"; check that no ignored column holds locations ({shown}{more})"
             self.notes.append(note)
 
     def _sample(self) -> list[Any]:

@@ -10,18 +10,14 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, Wanted, heading_of, label_of
 from distinv.files.reading.corrections import flag_of
+from distinv.files.reading.words import words_of
+from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import system_of
-from distinv.files.suggesting.contents import DATE
 from distinv.files.suggesting.headings import direction_of, matches
-from distinv.files.suggesting.places import (
-    mentions_place,
-    mentions_stock,
-    per_location,
-    possible_place,
-)
-from distinv.files.suggesting.topics import names_variant, topic_of
+from distinv.files.suggesting.topics import topic_of
 from distinv.model import Answer, Question
 
+DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?)(?:$|[ T])")
 _HINTS = {
     "sku": re.compile("sku|(?<!zip)(?<!post)code|artikel|article|item|^part|^material|listing"),
     "reference": re.compile(
@@ -29,13 +25,7 @@ _HINTS = {
     ),
 }
 """Parts of the headings that are offered first for a column."""
-_ORDER_DETAILS = {
-    "status",
-    "cancelled",
-    "returned_quantity",
-    "cancelled_quantity",
-    "sale_reference",
-}
+_ORDER_DETAILS = words_of("status cancelled returned_quantity cancelled_quantity sale_reference")
 
 
 def is_number(cell: Any) -> bool:
@@ -66,14 +56,14 @@ def choices(
             likely = topic in ("count", "quantity")
         else:
             likely = matches(name, heading) or bool(_HINTS[name].search(heading_of(heading)))
-            is_measure = topic in ("money", "quantity", "count") or mentions_stock(heading)
+            is_measure = topic in ("money", "quantity", "count") or places.mentions_stock(heading)
             if is_measure and None not in map(number_of, cells) and (topic or not likely):
                 continue
             fits = any(
                 name != "sku" or (flag_of(each) is None and direction_of(each) is None)
                 for each in cells
             )
-            unlikely = topic not in ("", "other", "kind") or names_variant(heading)
+            unlikely = topic not in ("", "other", "kind")
             unlikely |= any(" " in each.strip() for each in cells)  # A name rather than a code
         if fits:
             ranked.append((not likely, topic == "money", at in spare, unlikely, at))
@@ -166,10 +156,10 @@ def _with_locations(
         for at in columns.unused
         if headings[at].strip() and all(number_of(each) is not None for each in _cells(rows, at))
     ]
-    named = [label for label in numeric if possible_place(label)]
-    if len(named) > 1 or any(map(mentions_place, named)):
-        return [*per_location(named, wanted.amount, locations), *answers]
+    named = [label for label in numeric if places.possible_place(label)]
+    if len(named) > 1 or any(map(places.mentions_place, named)):
+        return [*places.per_location(named, wanted.amount, locations), *answers]
     bare = [label for label in numeric if topic_of(label) in ("", "place") or label in locations]
     if len(bare) > 1 and "sku" in columns.cells:
-        return [*answers, *per_location(bare, wanted.amount, locations)]
+        return [*answers, *places.per_location(bare, wanted.amount, locations)]
     return answers

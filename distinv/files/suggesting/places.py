@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
 from itertools import pairwise
 
@@ -50,6 +50,14 @@ def resembles(name: str, location: str) -> bool:
     """Return whether one name is a part of the other, as `Leeds` is of `Leeds store`."""
     one, other = ({*_words(each)} - PLACES - _STOCK for each in (name, location))
     return any(map(str.isalpha, one & other)) and (one <= other or other <= one)
+
+
+def naming_places(words: Sequence[str], locations: Collection[str]) -> list[str]:
+    """Return the values that are like `Depot 2` or an existing location, if most of them are."""
+    if MAIN in words and len(words) > 1:
+        return [MAIN]
+    found = [at for at in words if mentions_place(at) or any(resembles(at, x) for x in locations)]
+    return found if 2 * len(found) > len(words) else []
 
 
 def sheet_place(sheet: str) -> str:

@@ -1,9 +1,4 @@
-"""Tell the topic of a heading that names none of distinv's columns.
-
-The topics only decide how much evidence `evidence` needs before it asks about a column. A heading
-without a topic is treated with suspicion, so a word that is missing here causes a question rather
-than a wrong result.
-"""
+"""Tell the topic of a heading that names none of distinv's columns."""
 
 from __future__ import annotations
 
@@ -12,7 +7,7 @@ from functools import lru_cache
 from typing import Literal, TypeAlias
 
 from distinv.files.reading.columns import HEADING_CHARS, heading_of
-from distinv.files.reading.words import words_of
+from distinv.files.reading.words import PACKS, words_of
 from distinv.files.suggesting.headings import LOTS, matches
 
 Topic: TypeAlias = Literal[
@@ -54,7 +49,7 @@ _STEMS: tuple[tuple[Topic, str], ...] = (
         incoming expected erwartet backorder previous opening sollb sollm serial batch lot expir
         problem weight gewicht review page view thread onorder transit lieferbar before after vorher
         nachher soldby soldto origin_ lead_ initial fulfilledby fulfillmentchannel
-        fulfilmentchannel""",
+        fulfilmentchannel days manager returning returnby""",
     ),
     (
         "reversal",
@@ -132,29 +127,25 @@ _OTHER = LOTS | words_of(
 )
 """Words that are harmless on their own, but not in headings such as `Test order`."""
 
-_VARIANTS = words_of(
-    """size colour color variant variation option flavour flavor grosse groesse farbe variante
-    ausfuhrung taille couleur pointure declinaison talla tamano taglia colore misura maat kleur
-    tamanho cor rozmiar kolor storlek farg koko vari"""
-)
-
 _WORD = re.compile(r"[^\W\d_]+")
 _CAMEL = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
-def _words(heading: str) -> list[str]:
+def words_in(heading: str) -> list[str]:
     return [heading_of(each) for each in _WORD.findall(_CAMEL.sub(" ", heading[:HEADING_CHARS]))]
 
 
-def names_variant(heading: str) -> bool:
-    """Return whether a heading names something that tells the variants of a product apart."""
-    return topic_of(heading) in ("", "other") and not _VARIANTS.isdisjoint(_words(heading))
+def names_lot(heading: str) -> bool:
+    """Return whether a heading such as `Pallet ID` tells apart the parts of an item's stock."""
+    return not (LOTS | PACKS).isdisjoint([heading_of(heading), *words_in(heading)[:1]])
 
 
 @lru_cache(2_048)
-def topic_of(heading: str) -> Topic:
-    """Return the topic of a heading."""
+def topic_of(heading: str, only: Topic = "") -> Topic:
+    """Return the topic of a heading. With `only`, no other topic takes precedence."""
     whole = heading_of(heading)
+    if only:
+        return only if _has_stem(heading, dict(_STEMS)[only]) else ""
     if whole in _OTHER or heading.strip() in ("#", "N°") or matches("reorder_point", heading):
         return "other"
     if any(sign in heading for sign in "€$£"):
@@ -163,16 +154,16 @@ def topic_of(heading: str) -> Topic:
         return "count"
     if _PLACE.fullmatch(whole):
         return "place"
-    words = _words(heading)
-    spaced = f" {' '.join(words)} "
-    for topic, stems in _STEMS:
-        for stem in stems.split():
-            if len(stem) < 4 or stem.endswith("_"):
-                found = stem.rstrip("_") in words
-            else:
-                found = (
-                    stem in whole if len(stem) > 4 else f" {stem}" in spaced or f"{stem} " in spaced
-                )
-            if found:
-                return topic
-    return ""
+    topic = next((topic for topic, stems in _STEMS if _has_stem(heading, stems)), None)
+    things = {*words_in(heading)[:-1]} - LOTS  # `Image count` does not count the stock.
+    return "other" if topic == "count" and "other" in map(topic_of, things) else topic or ""
+
+
+def _has_stem(heading: str, stems: str) -> bool:
+    whole, spaced = heading_of(heading), f" {' '.join(words_in(heading))} "
+    return any(
+        f" {stem.rstrip('_')} " in spaced
+        or (len(stem) == 4 and (f" {stem}" in spaced or f"{stem} " in spaced))
+        or (len(stem) > 4 and stem in whole)
+        for stem in stems.split()
+    )
