@@ -8,7 +8,7 @@ import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, TypeAlias
 
 from attrs import asdict, field, fields_dict, frozen
 
@@ -18,6 +18,19 @@ IGNORE = "ignore"
 """The role of a column that is not read."""
 MEANINGS = ("sold", "skip", "cancel", "return", "in", "out")
 """The meanings that a layout can give to a status or a direction."""
+Meaning: TypeAlias = Literal[
+    "sold",
+    "open",
+    "neutral",
+    "skip",
+    "cancelled",
+    "returned",
+    "refunded",
+    "return",
+    "refund",
+    "charge",
+]
+"""What a word says about a line of an order. The line's other words and its sign count too."""
 
 
 @frozen(kw_only=True)
@@ -45,6 +58,8 @@ class Layout:
     filled is read, in this order.
     """
     statuses: Mapping[str, str] = field(factory=dict, hash=False)
+    words: Mapping[str, Meaning] = field(factory=dict, hash=False)
+    """The known words of orders, in lower case and without spaces. `statuses` overrides them."""
     format: Literal["csv", "json", "jsonl", "xlsx"] | None = None
     encoding: str | None = None
     separator: str | None = None
@@ -110,7 +125,9 @@ class Layout:
     def to_toml(self) -> str:
         """Return the text of a layout file."""
         settings = self.to_dict()
-        tables = [(f"[{name}]", settings.pop(name, {})) for name in ("columns", "statuses")]
+        tables = [
+            (f"[{name}]", settings.pop(name, {})) for name in ("columns", "statuses", "words")
+        ]
         tables += [("[[skip]]", rule) for rule in settings.pop("skip", ())]
         lines = _entries(settings)
         for title, table in tables:

@@ -77,7 +77,7 @@ def test_cancellation_in_a_log_is_taken_back_once(shop: Shop) -> None:
     assert shop.sold() == [2, 0, 0]
 
 
-@pytest.mark.parametrize(("choice", "sold"), [(0, 2), (1, 3)])
+@pytest.mark.parametrize(("choice", "sold"), [(0, 3), (1, 2)])
 @pytest.mark.parametrize(
     ("headings", "row"),
     [(STATUS, "1-R,A,-1,cancelled"), (f"{PLAIN},cancelled", "1,A,-1,yes")],

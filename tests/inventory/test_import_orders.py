@@ -109,17 +109,17 @@ def test_statuses_decide_what_is_sold(shop: Shop, case: tuple[str, str, list[int
 
 
 ASKED = {
-    "unknown": ("1,A,2,zzz", "zzz", [2, 0, 0, None]),
-    "negated": ("1,A,2,cancellation_refused", "cancellation refused", [2, 0, 0, None]),
-    "open": ("1,A,2,pending", "pending", [2, 0]),
-    "refunded": ("1,A,2,refunded", "refunded", [0, 2]),
+    "unknown": ("1,A,2,zzz", "zzz", [0, 2, 0, None]),
+    "negated": ("1,A,2,cancellation_refused", "cancellation refused", [0, 2, 0, None]),
+    "open": ("1,A,2,pending", "pending", [0, 2]),
+    "refunded": ("1,A,2,refunded", "refunded", [2, 0]),
     "partly refunded": ("1,A,2,partially_refunded", "partially refunded", [2]),
-    "refund line": ("1,A,2,sale 1,A,1,refund", "refund", [1, 2]),
+    "refund line": ("1,A,2,sale 1,A,1,refund", "refund", [2, 1]),
     "sold and returned": ("1,A,3,paid 1,A,1,returned", "returned", [2, 3]),
     "sold and cancelled": ("1,A,2,paid 1,A,2,cancelled", "cancelled", [0, 2]),
     "cancelling line": ("1,A,3,sale 1,A,1,cancellation", "cancellation", [2, 3]),
     "cancelling document": ("1,A,3,Rechnung C1,A,3,Storno", "Storno", [0, 3]),
-    "empty cell": ("1,B,1,cancelled 1,A,2,", "status: (empty)", [2, 0, 0, None]),
+    "empty cell": ("1,B,1,cancelled 1,A,2,", "status: (empty)", [0, 2, 0, None]),
 }
 
 
@@ -140,7 +140,7 @@ def test_answer_applies_only_to_the_column_in_question(shop: Shop) -> None:
     headings, rows = f"{PLAIN},Payment,Dispatch", "1,A,1,paid,pending 2,B,1,pending,pending"
     columns = {"Payment": "status", "Dispatch": "status"}
     (question,) = shop.load(headings, rows, columns=columns).questions
-    shop.load(headings, rows, columns=columns, **question.answers[1].options)
+    shop.load(headings, rows, columns=columns, **question.answers[0].options)
     assert (question.subject, shop.sold()) == ("Payment: pending", [1, 0, 0])
 
 
@@ -256,7 +256,7 @@ def test_replayed_order_may_name_a_deleted_item(shop: Shop) -> None:
     assert counts(shop.load(PLAIN, "1,A,100 2,B,1")) == (1, 1, 0)
 
 
-@pytest.mark.parametrize(("choice", "sold"), [(0, [1, 0, 4]), (1, [3, 2, 0]), (2, [4, 2, 4])])
+@pytest.mark.parametrize(("choice", "sold"), [(0, [3, 2, 0]), (1, [1, 0, 4]), (2, [4, 2, 4])])
 def test_changed_order_is_asked_about(shop: Shop, choice: int, sold: list[int]) -> None:
     shop.load(PLAIN, "1,A,3 1,B,2")
     (question,) = shop.load(PLAIN, "1,A,1 1,C,4").questions
@@ -321,7 +321,7 @@ def test_order_that_may_be_archived_is_asked_about(shop: Shop) -> None:
     record = shop.machine.last_record(shop.seq)
     shop.execute([calls.Call((Archive(shop.seq, fingerprint(record), 0),), None, print)])
     (question,) = shop.load(PLAIN, "1,A,2").questions
-    new, skip = question.answers
+    skip, new = question.answers
     assert counts(shop.load(PLAIN, "1,A,2", **skip.options)) == (0, 0, 1)
     assert counts(shop.load(PLAIN, "2,B,1", **new.options)) == (1, 0, 0)
     later = datetime.fromtimestamp(shop.now.now_us / 1e6 + 60, UTC).isoformat()
@@ -480,7 +480,7 @@ def test_undo_of_a_sale_with_a_larger_return(shop: Shop) -> None:
 
 def test_return_without_a_sale_is_asked_about(shop: Shop) -> None:
     (question,) = shop.load(PLAIN, "1,A,2 C9,B,-3").questions
-    receive, skip = question.answers
+    skip, receive = question.answers
     assert counts(shop.load(PLAIN, "1,A,2 C9,B,-3", **skip.options)) == (1, 0, 1)
     report = shop.load(PLAIN, "C9,B,-3", **receive.options)
     assert (counts(shop.load(PLAIN, "C9,B,-3")), shop.sold()) == ((0, 1, 0), [2, -3, 0])
@@ -498,7 +498,7 @@ def test_till_may_reverse_a_sale_but_not_receive_a_return(shop: Shop) -> None:
 
 def test_sold_order_that_has_failed_since_is_asked_about(shop: Shop) -> None:
     shop.load(PLAIN, "1,A,2")
-    cancel, skip = shop.load(STATUS, "1,A,2,failed").questions[0].answers
+    skip, cancel = shop.load(STATUS, "1,A,2,failed").questions[0].answers
     assert (shop.load(STATUS, "1,A,2,failed", **skip.options).errors, shop.sold()[0]) == ((), 2)
     assert (shop.load(STATUS, "1,A,2,failed", **cancel.options).errors, shop.sold()[0]) == ((), 0)
     assert shop.load(STATUS, "1,A,2,failed").errors == ()

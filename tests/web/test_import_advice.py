@@ -79,12 +79,12 @@ CASES = {
     "title": Case("set", "Stock at shop\nsku,on_hand\nMUG,4\n", "location", {"MUG@shop": 4}),
     "sheet": Case("set", ("May", "June  2"), "sheet", {"MUG": 2}, "June"),
     "direction": Case("adjust", "sku,quantity,direction\nMUG,4,Fund\n", "status", {"MUG": 4}),
-    "status": ordering("1,MUG,2,Ist's da?\n2,MUG,1,A&B = C", "status status", 6),
-    "changed order": ordering("7,MUG,3,paid", "changed_order", 7),
+    "status": ordering("1,MUG,2,Ist's da?\n2,MUG,1,A&B = C", "status status", 6, 1),
+    "changed order": ordering("7,MUG,3,paid", "changed_order", 7, 1),
     "restarted numbers": ordering("7,MUG,3,paid", "changed_order", 6, 2),
     "status log": ordering("8,MUG,2,paid\n8,MUG,2,shipped", "repeated_line", 7),
-    "negative and cancelled": ordering("7,MUG,-1,cancelled", "status", 10),
-    "unmatched return": ordering("8,MUG,-2,paid", "unmatched_return", 11),
+    "negative and cancelled": ordering("7,MUG,-1,cancelled", "status", 10, 1),
+    "unmatched return": ordering("8,MUG,-2,paid", "unmatched_return", 11, 1),
 }
 
 

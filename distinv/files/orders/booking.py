@@ -60,8 +60,7 @@ class OrderBooking:
         self._backend = backend
         self._job = job
         self._ledger = OrderLedger(backend)
-        has_locations, free_prefix = job.first_pass.has_locations, f"{table.digest[:8]}/"
-        self._planner = Planner(self._ledger, table.options, has_locations, free_prefix)
+        self._planner = Planner(self._ledger, table, job.first_pass.has_locations)
         self._sales = Spool()
         """The orders that are simply to be sold."""
         self._others: list[Order] = []
@@ -81,7 +80,6 @@ class OrderBooking:
         backend, job = self._backend, self._job
         references = await backend.run_blocking(partial(job.references, self._planner.prefix))
         await self._ledger.load(references)
-        await self._ledger.load_reservations(references)
         await backend.run_blocking(self._sort_orders)
         for order in self._others if backend.is_partitioned else ():
             await self._refresh(order)
@@ -112,7 +110,7 @@ class OrderBooking:
                 job.tally.ignored.pop(line, None)
             name = order.reference
             if order.is_cancelled and not (ledger.booked(name).sales or ledger.is_cancelled(name)):
-                self._cancelled.append(order)
+                self._cancelled += [] if planner.is_unknown(order) else [order]
             if not order.rows:
                 continue
             if order.rows.keys() != {"sold"}:

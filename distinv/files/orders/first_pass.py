@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest
 from distinv.files.booking.tally import Tally
+from distinv.files.orders.days import with_day
 from distinv.files.orders.statuses import OrderStatuses, Place
 from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.first_pass import FirstPass
@@ -24,8 +25,7 @@ class OrderPass(FirstPass):
 
     def __init__(self, table: Table, kind: FileKind, tally: Tally, spool: Spool) -> None:
         super().__init__(table, kind, tally, spool)
-        is_system = table.layout.grouped
-        self.statuses = OrderStatuses(table.options.statuses, is_system=is_system)
+        self.statuses = OrderStatuses(table)
         self.references: dict[str, int] = {}
         """The position of each order in the spool."""
         self.sales: set[str] = set()
@@ -73,6 +73,8 @@ class OrderPass(FirstPass):
         elif not rows and ("status" in values or "cancelled" in values):
             self.status_lines.setdefault(reference, []).append(row.line)
         for each in rows if self._error is None else ():
+            if not is_blank(day := values.get("date")):
+                each = replace(each, about=replace(each.about, note=with_day(each.about.note, day)))
             part = self.references.setdefault(reference, len(self.references))
             self._add(replace(each, status=status) if status else each, part)
 

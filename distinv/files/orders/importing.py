@@ -32,8 +32,8 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import ImportRow, NothingToDo
+from distinv.files.reading.status_words import is_cancellation, status_key
 from distinv.files.reading.words import TOTALS
-from distinv.files.suggesting.statuses import is_cancellation, meaning_of
 from distinv.inventory.protocol.commands import (
     NO_METADATA,
     Adjust,
@@ -278,7 +278,7 @@ class OrderImport(Import):
         return self._names.items.get(row.sku) is not None
 
     def _is_charge(self, row: ImportRow) -> bool:
-        return meaning_of(row.sku) == "charge"
+        return self._table.meaning_of(status_key(row.sku)) == "charge"
 
     def _is_label(self, row: ImportRow, order: Sequence[ImportRow]) -> bool:
         """Return whether an unknown SKU is the label of a total or of a charge."""

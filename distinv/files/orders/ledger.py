@@ -13,6 +13,7 @@ from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from hashlib import sha256
+from sys import intern
 from typing import Any, NamedTuple
 
 from attrs import Factory, define
@@ -28,6 +29,7 @@ from distinv.files.booking.import_history import (
     undo_reference,
 )
 from distinv.files.checking.preview import Key
+from distinv.files.orders.days import day_in
 from distinv.files.reversal_totals import ReversalTotals
 from distinv.inventory.protocol.history import (
     KIND_NAMES,
@@ -55,10 +57,12 @@ _SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
 
 @define
 class Booked:
-    """The sales and returns booked for one order, excluding those that were undone."""
+    """The balance of one order: what is sold, open and back, excluding what was undone."""
 
     sales: dict[int, Counter[Key]] = Factory(dict)
     """The units of each sale, by seq."""
+    open: Counter[str] = Factory(Counter)
+    """Units of each SKU that open reservations will sell."""
     amended: Counter[Key] = Factory(Counter)
     """Units that were taken back because the order had changed, or were cancelled and resold."""
     is_extended: bool = False
@@ -75,6 +79,7 @@ class Booked:
     """Units that can still be reversed, by the seq of a sale or of the undo of a return."""
     times: set[int | None] = Factory(set)
     """The `occurred_at` of the sales."""
+    days: set[str] = Factory(set)
     imported: set[int] = Factory(set)
     """Seqs of the sales that an import has booked. Any other command may cover several orders."""
 
@@ -98,17 +103,25 @@ class _Comeback(NamedTuple):
 
 
 @define
-class _Entries:
-    """The ledger entries with one reference."""
+class _Sale:
+    units: Counter[Key]
+    occurred_us: int | None
+    day: str
+    import_id: str
+    is_extension: bool
 
-    sales: dict[int, Counter[Key]] = Factory(dict)
-    times: dict[int, int | None] = Factory(dict)
-    imports: dict[int, str] = Factory(dict)
-    """The import that has booked a sale, if there is one."""
-    extensions: set[int] = Factory(set)
-    comebacks: list[_Comeback] = Factory(list)
-    stamps: set[tuple[int, datetime]] = Factory(set)
+
+@define
+class _Entries:
+    """The ledger entries with one reference. Tuples save memory when a large file is repeated."""
+
+    sales: dict[int, _Sale] = Factory(dict)
+    comebacks: tuple[_Comeback, ...] = ()
+    stamps: tuple[tuple[int, datetime], ...] = ()
     """Seq and time of each command. With partitions, a seq alone does not identify a command."""
+
+    def units(self, seq: int) -> Counter[Key]:
+        return self.sales[seq].units if seq in self.sales else Counter()
 
 
 def order_key(reference: str, state: Iterable[object] = ()) -> str:
@@ -148,8 +161,9 @@ class OrderLedger:
         """The ways in which recent sales write their numbers: prefix, padded width and suffix."""
         self._is_archived = False
         self._begins_us: int | None = None
-        self.reserved: set[str] = set()
-        """The references that belong to open reservations."""
+        self._open: dict[str, Counter[str]] = {}
+        self._keys: dict[Key, Key] = {}
+        """One shared copy of each level's key."""
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -167,6 +181,8 @@ class OrderLedger:
             forms = Counter([(at[1], len(at[2]) * (at[2][0] == "0"), at[3]) for at in numbers])
             self._forms = [form for form, _ in forms.most_common(_FORMS_MAX)]
             references = {*references, *[at for each in references for at in self._spelled(each)]}
+        # In this sequence, a reservation that is fulfilled meanwhile is not missed by both.
+        await self._load_reservations(references)
         await self._load_entries(references, first.as_of - first.archived_to)
         await self._load_withdrawn()
         # A return may have been reversed by hand, and so without the order's reference.
@@ -174,7 +190,7 @@ class OrderLedger:
             (each.seq, sku)
             for found in self._entries.values()
             for each in found.comebacks
-            for sku, _ in each.units or found.sales.get(each.reversed_seq, Counter())
+            for sku, _ in each.units or found.units(each.reversed_seq)
             if each.reversed_seq
         )
 
@@ -194,11 +210,11 @@ class OrderLedger:
     async def _load_withdrawn(self) -> None:
         """Find the sales of undone imports that left nothing for the undo to reverse."""
         sales = [
-            (seq, sku, found.imports[seq], units)
+            (seq, sku, sale.import_id, sale.units)
             for found in self._entries.values()
-            for seq, units in found.sales.items()
-            if found.imports.get(seq) in self._undone_imports
-            for sku in by_sku(units).keys() - self._undone_skus(seq, None)
+            for seq, sale in found.sales.items()
+            if sale.import_id in self._undone_imports
+            for sku in by_sku(sale.units).keys() - self._undone_skus(seq, None)
         ]
         await self.load_reversals([(seq, sku) for seq, sku, _, _ in sales])
         for seq, sku, import_id, units in sales:
@@ -206,11 +222,17 @@ class OrderLedger:
             if any(by_sku(at.units)[sku] for at in own) and not by_sku(self._left(seq, units))[sku]:
                 self._withdrawn.setdefault(seq, set()).add(sku)
 
-    async def load_reservations(self, references: Collection[str]) -> None:
-        for state in ("held", "committed", "waiting"):
+    async def _load_reservations(self, references: Collection[str], **only: str) -> None:
+        found: dict[int, Any] = {}
+        for state in ("waiting", "held", "committed"):
             with suppress(InvalidRequest, VersionMismatch):  # Older servers have no backorders.
-                async for page in self._pages(query_builders.list_reservations, state=state):
-                    self.reserved |= {at.reference for at in page if at.reference in references}
+                async for page in self._pages(
+                    query_builders.list_reservations, state=state, **only
+                ):
+                    found |= {at.id: at for at in page if at.reference in references}
+        for each in found.values():
+            for line in each.lines:
+                self._open.setdefault(each.reference, Counter())[line.sku] += line.quantity
 
     async def load_reversals(self, sales: Iterable[tuple[int, str]]) -> None:
         """Find the reversals, under any reference, of the sales with these seqs and SKUs."""
@@ -234,6 +256,8 @@ class OrderLedger:
         for reference in references:
             if not is_text(reference, LIMITS.reference_chars, 1):
                 continue  # Nothing can be booked under it, and the query would be rejected.
+            if self._open.pop(reference, None):
+                await self._load_reservations([reference], reference=reference)
             self._entries.pop(reference, None)
             async for page in self._pages(query_builders.ledger, reference=reference):
                 self._add(page)
@@ -256,19 +280,17 @@ class OrderLedger:
             assert each.reference is not None
             if (found := self._entries.get(each.reference)) is None:
                 found = self._entries[each.reference] = _Entries()
-            found.stamps.add((seq, each.at))
+            found.stamps = tuple({*found.stamps, (seq, each.at)})
             occurred_us = None if each.occurred_at is None else time_us_of(each.occurred_at)
             if is_sale:
                 if seq not in found.sales:
-                    found.sales[seq] = Counter()
-                    found.times[seq] = occurred_us
-                    found.imports |= {seq: import_id} if import_id else {}
-                    found.extensions.update([seq] if note.startswith(AMENDED) else ())
-                found.sales[seq][key] -= each.delta
+                    marks = intern(day_in(note)), intern(import_id), note.startswith(AMENDED)
+                    found.sales[seq] = _Sale(Counter(), occurred_us, *marks)
+                found.sales[seq].units[self._keys.setdefault(key, key)] -= each.delta
             elif each.kind == "receive" or not has_history:
                 units = +Counter({key: each.delta})
                 about = note.startswith(AMENDED), each.reference, occurred_us, each.reason
-                found.comebacks.append(_Comeback(seq, 0, units, *about, import_id))
+                found.comebacks += (_Comeback(seq, 0, units, *about, import_id),)
             if has_history and import_id:
                 self._imports.add(import_id)
             # Earlier releases named the import only in the key if the rows had their own notes.
@@ -297,12 +319,13 @@ class OrderLedger:
         if import_id := import_of(row):
             self._imports.add(import_id)
             for reference in references:
-                self._entries[reference].imports[row.seq] = import_id
+                if sale := self._entries[reference].sales.get(row.seq):
+                    sale.import_id = import_id
         for at, effect, subject in self._totals.read(row):
             # A decrease reverses a delivery whose number is the same as the order's.
             if effect.about.reference in references and all(by.delta >= 0 for by in effect.lines):
                 found = self._entries[effect.about.reference]
-                found.comebacks.append(_comeback(row.seq, at, subject.seq, effect))
+                found.comebacks += (_comeback(row.seq, at, subject.seq, effect),)
 
     def _read_undo(self, row: HistoryRow) -> None:
         for _, effect, subject in self._totals.read(row):
@@ -314,7 +337,7 @@ class OrderLedger:
     # --- results --------------------------------------------------------------------------------
 
     def has(self, reference: str) -> bool:
-        return reference in self._entries
+        return reference in self._entries or reference in self._open
 
     def is_cancelled(self, reference: str) -> bool:
         """Return whether an import has found the order cancelled before any had sold it."""
@@ -331,14 +354,14 @@ class OrderLedger:
         names = [start + digits.zfill(width) + end for start, width, end in self._forms]
         return [name for name in names if name != reference]
 
-    def has_only_sale(self, reference: str, units: Counter[Key], occurred_us: int | None) -> bool:
+    def has_only_sale(self, reference: str, units: Counter[Key], when: tuple[object, str]) -> bool:
         """Return whether exactly this sale, and nothing else, has been booked for an order."""
         found = self._entries.get(reference)
         if found is None or len(found.stamps) != 1 or found.comebacks:
             return False
         return any(
-            sold.items() == units.items()
-            and found.times[seq] == occurred_us
+            sold.units.items() == units.items()
+            and (sold.occurred_us, sold.day) == when
             and seq not in self._undone
             and seq not in self._withdrawn
             for seq, sold in found.sales.items()
@@ -346,14 +369,17 @@ class OrderLedger:
 
     def sales_of(self, import_id: str, references: Iterable[str]) -> set[int]:
         """Return the seqs of the sales with these references that an import has booked."""
-        found = [self._entries[each].imports for each in references if each in self._entries]
-        return {seq for imports in found for seq, each in imports.items() if each == import_id}
+        found = [self._entries[each].sales for each in references if each in self._entries]
+        return {seq for sales in found for seq, at in sales.items() if at.import_id == import_id}
 
     def may_be_archived(self, reference: str, occurred_us: int | None) -> bool:
-        """Return whether the archived history could contain the sale of an order."""
+        """Return whether the archived history could contain a part of an order."""
         is_later = occurred_us is not None and occurred_us > (self._begins_us or occurred_us)
         found = self._entries.get(reference)
-        return self._is_archived and not is_later and not (found and found.sales)
+        # Any sale may be a later parcel, except the one with which an import began the order.
+        first = next(iter(found.sales.values()), None) if found else None
+        is_whole = first and first.import_id and not first.is_extension
+        return self._is_archived and not is_later and not is_whole
 
     def next_key(self, reference: str) -> str:
         found = self._entries.get(reference) or _Entries()
@@ -365,13 +391,16 @@ class OrderLedger:
 
     def booked(self, reference: str) -> Booked:
         found, booked = self._entries.get(reference), Booked()
+        booked.open.update(self._open.get(reference, ()))
         if found is None:
             return booked
-        booked.imported = set(found.imports)
+        imports = {seq: at.import_id for seq, at in found.sales.items() if at.import_id}
+        booked.imported = set(imports)
         comebacks = [*found.comebacks, *self._elsewhere(reference, found.sales)]
         comebacks = list(self._standing(sorted(comebacks, key=lambda each: each.seq), found))
-        void = {seq: self._undone_skus(seq, found.imports.get(seq)) for seq in found.sales}
-        for seq, sold in found.sales.items():
+        void = {seq: self._undone_skus(seq, imports.get(seq)) for seq in found.sales}
+        for seq in found.sales:
+            sold = found.units(seq)
             if any(
                 sold <= self._totals.of(seq, sold, (at + 1, 0)) for at in self._undone.get(seq, ())
             ):
@@ -383,19 +412,20 @@ class OrderLedger:
             for undo in self._undone.get(each.seq, ()) if sale else ():
                 # The sale stays reversed, so the undo of its return is reversed in its place.
                 sale_of[undo] = sale
-                void[sale] |= self._undone_skus(undo, found.imports.get(sale, ""))
+                void[sale] |= self._undone_skus(undo, imports.get(sale, ""))
 
         def kept(sale: int, units: Counter[Key]) -> Counter[Key]:
             levels = () if sale in self._void else units.items()
             return Counter({key: each for key, each in levels if key[0] not in void[sale]})
 
-        for seq, sold in found.sales.items():
-            if units := kept(seq, sold):
+        for seq, entry in found.sales.items():
+            if units := kept(seq, entry.units):
                 booked.sales[seq] = units
                 booked.reversible[seq] = self._left(seq, units)
-                booked.is_extended |= seq in found.extensions
-                booked.times.add(found.times[seq])
-        resales = {at: booked.sales[at].copy() for at in found.extensions & booked.sales.keys()}
+                booked.is_extended |= entry.is_extension
+                booked.times.add(entry.occurred_us)
+                booked.days.update([] if entry.is_extension and not entry.day else [entry.day])
+        resales = {at: +units for at, units in booked.sales.items() if found.sales[at].is_extension}
         for each in comebacks:
             units = kept(sale := sale_of.get(each.reversed_seq, each.reversed_seq), each.units)
             if each.reversed_seq != sale:
@@ -425,7 +455,7 @@ class OrderLedger:
         totals, taken = self._totals, defaultdict[int, Counter[Key]](Counter)
         for each in comebacks:
             units, sale = each.units, each.reversed_seq
-            if not units and (sold := found.sales.get(sale)):  # The goods were not restocked.
+            if not units and (sold := found.units(sale)):  # The goods were not restocked.
                 units = totals.of(sale, sold, (each.seq, each.effect + 1))
                 units -= totals.of(sale, sold, (each.seq, each.effect))
             if totals.withdrawals(each.seq):

@@ -9,21 +9,25 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence, Set
+from itertools import product
 from typing import NamedTuple
 
 from attrs import Factory, define
 from msgspec.structs import replace
 
 from distinv.files.checking.preview import Key
+from distinv.files.orders.days import day_in, may_be_same_day, with_day
 from distinv.files.orders.ledger import AMENDED, Booked, OrderLedger, by_sku
 from distinv.files.orders.statuses import Role, Status, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
-from distinv.files.reading.table import ReadingOptions
+from distinv.files.reading.table import Table
 from distinv.model import MAIN, Question
 
 _FURTHER = "; a further return needs a reference of its own"
 _REINSTATED = "in an earlier import; either this file is older, or the order has been reinstated"
+_OTHER_DAY = "was already booked with another date"
+_LEAVE = answer("leave such orders as they are", changed_orders="skip")
 _MARK = r"(?:c|cn|cr|r|rt|ret|return|refund|rma|gs|storno)"
 _MARKED = re.compile(
     rf"{_MARK}[-_/ ]?(\W?\d.*)|(.*\d)[-_/ ]?{_MARK}[-_/ ]?\d{{0,2}}", re.IGNORECASE
@@ -126,15 +130,13 @@ class Plan:
 @define
 class Planner:
     ledger: OrderLedger
-    options: ReadingOptions
+    table: Table
     has_locations: bool
     """Whether the file names locations. If not, an earlier sale matches at any location."""
-    free_prefix: str
-    """A prefix for references that is the same whenever this file is imported."""
 
     @property
     def prefix(self) -> str:
-        return self.options.reference_prefix or ""
+        return self.table.options.reference_prefix or ""
 
     def fill_in(self, order: Order) -> list[int]:
         """Give the order's emptied lines the units that were sold, and return those lines.
@@ -144,6 +146,8 @@ class Planner:
         kept = units_of(order.of("sold"))
         ordered = units_of(order.of("sold", "cancelled", "returned", "skip"))
         rest = self._sold(self.ledger.booked(order.reference), kept, ordered) - ordered
+        if order.is_cancelled and self.is_unknown(order):  # The question needs a line.
+            rest.update({(row.sku, MAIN): 0 for _, row in order.emptied})
         is_bare, lines = not order.rows, []
         is_header = is_bare and not any(row.sku for _, row in order.emptied)
         for role, row in sorted(order.emptied, key=lambda at: at[0] in (None, "sold")):
@@ -164,21 +168,34 @@ class Planner:
         return (
             order.rows.keys() == {"sold"}
             and not self.ledger.has(order.reference)
-            and order.reference not in self.ledger.reserved
             and not self.ledger.is_cancelled(order.reference)
             and not self.ledger.respellings(order.reference)
-            and not self._may_be_archived(order)
+            and not self.is_unknown(order)
         )
 
     def is_replay(self, order: Order) -> bool:
         """Return whether the order was simply sold before. This shortcut is for speed."""
+        rows = order.of("sold")
         return order.rows.keys() == {"sold"} and self.ledger.has_only_sale(
-            order.reference, units_of(order.rows["sold"]), order.occurred_us
+            order.reference, units_of(rows), (order.occurred_us, day_in(rows[0].about.note))
         )
 
-    def _may_be_archived(self, order: Order) -> bool:
-        is_answered = self.options.archived_orders == "new"
-        return not is_answered and self.ledger.may_be_archived(order.reference, order.occurred_us)
+    def is_unknown(self, order: Order) -> bool:
+        """Return whether archived history could change what is to be booked for the order."""
+        if not self.ledger.may_be_archived(order.reference, order.occurred_us):
+            return False
+        booked = self.ledger.booked(order.reference)
+        listed = by_sku(units := units_of(order.of("sold", "cancelled", "returned")))
+        if listed and (seen := by_sku(self._sold(booked, units, units)) + booked.open):
+            return not seen - booked.back <= listed <= seen
+        if self.table.options.archived_orders == "new":
+            return False
+        if order.is_cancelled:
+            is_back = booked.back and listed <= booked.back
+            return not is_back and not self.ledger.is_cancelled(order.reference)
+        sales = order.sales_named(self.prefix) or [order.reference]
+        is_old = any(self.ledger.may_be_archived(name, None) for name in sales)
+        return bool(listed or (is_old and order.back - booked.back))
 
     def plan(self, order: Order, states: dict[str, Booked]) -> Plan:
         """Plan an order, and update `states`, which caches the ledger, as if it were applied."""
@@ -186,6 +203,12 @@ class Planner:
             if name not in states:
                 states[name] = self.ledger.booked(name)
         booked, plan = states[order.reference], Plan()
+        choice, is_begun = self.table.options.changed_orders, bool(booked.sales or booked.open)
+        if self.is_unknown(order):
+            is_partial = is_begun and bool(order.of("sold", "cancelled", "returned"))
+            if self.table.options.archived_orders == "skip" or (is_partial and choice == "skip"):
+                return _ignoring(order, "of orders that may be in the archived history")
+            return Plan(question=_archived_question(order, is_partial=is_partial))
         kept = units_of(order.of("sold"))
         ordered = units_of(order.of("sold", "cancelled", "returned", "skip"))
         sold = self._sold(booked, kept, ordered)
@@ -201,33 +224,31 @@ class Planner:
         )
         if reinstated := self._reinstated(order, booked, sold):
             difference, may_add = f"had {self._listed(reinstated)} cancelled {_REINSTATED}", False
-        elif may_add and self.options.changed_orders == "add":
+        elif may_add and choice == "add":
             difference, sold, surplus = "", shared, Counter()
         else:
             difference = self._difference(order, booked, sold, differs)
         if difference:
-            if self.options.changed_orders == "skip":
+            if choice == "skip":
                 return _ignoring(order, "of orders that were booked before with other lines")
-            if self.options.changed_orders != "update":
+            if choice != "update":
                 return Plan(question=self._changed_question(order, difference, may_add=may_add))
+            if kept and booked.open - by_sku(kept - sold + reinstated):
+                text = f"order {order.reference!r} has more units reserved than this file needs"
+                text += "; amend or release its reservation"
+                return Plan(question=Question("changed_order", "", text, (_LEAVE,)))
         if question := _contradiction(order, booked, sold - kept):
             return Plan(question=question)
         self._take_back(plan, booked, surplus, "amended")
-        plan.sale = _limited(order.of("sold"), kept - sold + reinstated)
+        plan.sale = _limited(order.of("sold"), _without(kept - sold + reinstated, booked.open))
         booked.back -= by_sku(reinstated)
-        if booked.sales:
-            plan.sale = [replace(at, about=replace(at.about, note=AMENDED)) for at in plan.sale]
+        if is_begun:
+            plan.sale = [_amending(row) for row in plan.sale]
         if plan.sale:
             booked.reversible[0] = units_of(plan.sale)
         plan.stays_back = order.rows.keys() == {"sold"} and 0 < kept.total() <= booked.back.total()
         sold = (sold - surplus) | kept
         self._plan_returns(plan, order, states, sold, ordered)
-        is_new = not booked.sales and (bool(plan.sale) or not booked.back)
-        is_unchecked = plan.sale or any(each.seq is None for each in plan.back)
-        if is_new and is_unchecked and self._may_be_archived(order):
-            if self.options.archived_orders == "skip":
-                return _ignoring(order, "of orders that may be in the archived history")
-            return Plan(question=_archived_question(order))
         for each in [each for each in plan.back if each.cause != "amended"]:
             booked.back[each.key[0]] += each.quantity
         return plan
@@ -261,6 +282,11 @@ class Planner:
 
     def _difference(self, order: Order, booked: Booked, sold: Counter[Key], differs: bool) -> str:
         """Describe how the booked order differs from the file, or return "" if it does not."""
+        days = product({day_in(row.about.note) for row in order.of("sold")}, booked.days)
+        if {may_be_same_day(*pair) for pair in days} == {False}:
+            return _OTHER_DAY
+        if booked.open and differs:
+            return "already has an open reservation, which will sell it when it is fulfilled"
         if sold and differs:
             return f"was already booked with other lines ({self._listed(sold)})"
         if order.rows.keys() - {"void"} == {"return"}:
@@ -276,8 +302,6 @@ class Planner:
                 return f"already has a return with other lines ({self._listed(back)}){_FURTHER}"
         elif sold and order.occurred_us and booked.times.isdisjoint([None, order.occurred_us]):
             return "was already booked with another time"
-        elif order.reference in self.ledger.reserved and "sold" in order.rows and not sold:
-            return "already has an open reservation, which will sell it when it is fulfilled"
         elif "sold" in order.rows and not sold and self.ledger.is_cancelled(order.reference):
             return f"was cancelled or returned {_REINSTATED}"
         for name in () if sold else self.ledger.respellings(order.reference):
@@ -328,10 +352,10 @@ class Planner:
                     location = row.location if is_moved else key[1]
                     plan.back.append(TakeBack(seq, key, quantity, location, "return", row))
                     wanted -= quantity
-            if wanted and self.options.unmatched_returns == "receive":
+            if wanted and self.table.options.unmatched_returns == "receive":
                 key = row.sku, row.location
                 plan.back.append(TakeBack(None, key, wanted, row.location, "return", row))
-            elif wanted and self.options.unmatched_returns == "skip":
+            elif wanted and self.table.options.unmatched_returns == "skip":
                 plan.ignored[row.line] = "of returns whose sale was not found"
             elif wanted:
                 plan.question = _unmatched_question(order, row, sale if is_doubtful else "")
@@ -353,14 +377,12 @@ class Planner:
         return ", ".join(lines) + (f" and {len(units) - 3} more" if len(units) > 3 else "")
 
     def _changed_question(self, order: Order, difference: str, *, may_add: bool) -> Question:
-        answers = [
-            answer("change such orders to match this file", changed_orders="update"),
-            answer("leave such orders as they are", changed_orders="skip"),
-            answer(
-                "treat all orders in this file as new ones whose numbers have restarted",
-                reference_prefix=self.free_prefix,
-            ),
-        ]
+        answers = [_LEAVE, answer("change such orders to match this file", changed_orders="update")]
+        # Next to a status, a date may be that of the latest change to the same order.
+        is_receipt = difference == _OTHER_DAY and "status" not in self.table.layout.columns.values()
+        label = "treat all orders in this file as new ones whose numbers have restarted"
+        restart = answer(label, reference_prefix=f"{self.table.digest[:8]}/")
+        answers.insert(0 if is_receipt else 2, restart)
         if may_add:
             answers.append(answer("add the lines, and keep the earlier ones", changed_orders="add"))
         text = f"order {order.reference!r} {difference}"
@@ -413,6 +435,10 @@ def _take(
     return taken
 
 
+def _amending(row: ImportRow) -> ImportRow:
+    return replace(row, about=replace(row.about, note=with_day(AMENDED, day_in(row.about.note))))
+
+
 def _ignoring(order: Order, reason: str) -> Plan:
     return Plan(ignored=dict.fromkeys(order.lines, reason))
 
@@ -422,7 +448,7 @@ def _contradiction(order: Order, booked: Booked, unlisted: Counter[Key]) -> Ques
     skipped = _without(units_of(order.of("skip")), booked.back)
     if (status := order.causes.get("skip")) and unlisted & skipped:
         text = f"order {order.reference!r} was already sold, but now has the status {status.name!r}"
-        return status_question(status, text, cancel="take such orders back", skip="leave them sold")
+        return status_question(status, text, skip="leave such orders sold", cancel="take them back")
     back = booked.back - order.back
     if (status := order.causes.get("void")) and any(back[row.sku] for row in order.of("void")):
         text = (
@@ -433,16 +459,14 @@ def _contradiction(order: Order, booked: Booked, unlisted: Counter[Key]) -> Ques
     return None
 
 
-def _archived_question(order: Order) -> Question:
+def _archived_question(order: Order, *, is_partial: bool) -> Question:
     text = (
         f"cannot tell whether order {order.reference!r} was booked before, because old history "
-        "has been archived"
+        "has been archived; if it was, book any change or return by hand"
     )
-    answers = (
-        answer("book the orders that the ledger does not have", archived_orders="new"),
-        answer("leave them out", archived_orders="skip"),
-    )
-    return Question("archived_order", "", text, answers)
+    skip = answer("leave such orders out", archived_orders="skip")
+    new = answer("book the orders that the ledger does not have", archived_orders="new")
+    return Question("archived_order", "", text, (skip,) if is_partial else (skip, new))
 
 
 def _unmatched_question(order: Order, row: ImportRow, returned_sale: str) -> Question:
@@ -452,7 +476,7 @@ def _unmatched_question(order: Order, row: ImportRow, returned_sale: str) -> Que
         else "no sale with that many units left can be found"
     )
     answers = (
-        answer("put such goods back into stock anyway", unmatched_returns="receive"),
         answer("leave such returns out", unmatched_returns="skip"),
+        answer("put such goods back into stock anyway", unmatched_returns="receive"),
     )
     return Question("unmatched_return", "", text, answers)

@@ -14,14 +14,10 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
+from distinv.files.reading.status_words import flag_key, is_cancellation, scope_of, status_key
+from distinv.files.reading.table import Table
 from distinv.files.reading.words import NO, YES
-from distinv.files.suggesting.statuses import (
-    Meaning,
-    is_cancellation,
-    meaning_of,
-    meaning_of_flag,
-    scope_of,
-)
+from distinv.layout import Meaning
 from distinv.model import Question, StatusCount, StatusMeaning
 
 STATUSES_MAX = 1_000
@@ -100,17 +96,17 @@ _PLAIN = Verdict("sold", Status("", "neutral"), ())
 class OrderStatuses:
     """Collects the statuses of all lines, and then judges each line."""
 
-    def __init__(self, answers: Mapping[str, str] | None, *, is_system: bool) -> None:
-        """Raise InvalidRequest if `answers`, the `statuses` option, is invalid."""
+    def __init__(self, table: Table) -> None:
+        """Raise InvalidRequest if the `statuses` option is invalid."""
         self._answers: dict[str, Meaning] = {}
-        for name, word in (answers or {}).items():
+        for name, word in (table.options.statuses or {}).items():
             if word not in _ANSWERS:
                 raise InvalidRequest(
                     f"the order status {name!r:.60} must mean one of {', '.join(_ANSWERS)}, not "
                     f"{word!r:.60}"
                 )
             self._answers[name.strip().casefold()] = _ANSWERS[word]
-        self._is_system = is_system
+        self._is_system, self._meaning_of = table.layout.grouped, table.meaning_of
         self._numbers: dict[_Line, int] = {}
         self._lines: list[_Line] = []
         self._recent: dict[tuple[str, Place, bool, bool], int] = {}
@@ -198,10 +194,12 @@ class OrderStatuses:
         return tuple([StatusCount(name, count, meaning) for (name, meaning), count in ranked])
 
     def _status_of(self, cell: _Cell) -> Status:
-        word, meaning = cell.text.casefold(), meaning_of(cell.text)
+        word, meaning = cell.text.casefold(), self._meaning_of(status_key(cell.text))
         is_flag = word in _YES or word in _NO or word == "date"
         if is_flag:
-            meaning = "cancelled" if cell.is_cancellation else meaning_of_flag(cell.heading)
+            meaning = (
+                "cancelled" if cell.is_cancellation else self._meaning_of(flag_key(cell.heading))
+            )
             if word in _NO and meaning is not None:
                 meaning = "open" if meaning in ("sold", "neutral") else "neutral"
         full_name = f"{cell.heading}: {cell.text}"
@@ -232,7 +230,8 @@ class OrderStatuses:
         return Status(name, meaning, given == "skip", column=status.column)
 
     def _holds_states(self, heading: str) -> bool:
-        found = {meaning_of(word) for word, where in self._headings.items() if heading in where}
+        words = [word for word, where in self._headings.items() if heading in where]
+        found = {self._meaning_of(status_key(word)) for word in words}
         return "sold" in found and found.isdisjoint(("neutral", "return", "refund"))
 
     def _inherited(self, line: _Line, order: list[_Line]) -> Iterable[Status]:
@@ -331,13 +330,13 @@ def _doubt_about(status: Status) -> tuple[str, dict[str, str]]:
     name = status.name
     if status.meaning == "refund":
         text = f"the line type {name!r} does not say whether the goods came back"
-        labels = {"return": "put the goods back into stock", "skip": "leave the stock as it is"}
+        labels = {"skip": "leave the stock as it is", "return": "put the goods back into stock"}
     elif status.meaning == "cancelled":
         text = (
             f"cannot tell from the status {name!r} whether the line cancels a sale, or is a return "
             "that was cancelled"
         )
-        labels = {"return": "put the goods back into stock", "cancel": "ignore such returns"}
+        labels = {"cancel": "ignore such returns", "return": "put the goods back into stock"}
     elif status.meaning == "refunded" and re.match("partial|teil", name.casefold()):
         text = (
             f"the status {name!r} does not say which goods came back, if any; a column with the "
@@ -349,10 +348,10 @@ def _doubt_about(status: Status) -> tuple[str, dict[str, str]]:
             f"cannot tell from the status {name!r} whether this order was a sale, or whether the "
             "goods came back"
         )
-        labels = {"return": "treat the goods as returned", "sold": "treat the goods as sold"}
+        labels = {"sold": "treat the goods as sold", "return": "treat the goods as returned"}
     else:
         text = f"cannot tell from the status {name!r} whether this order was a sale"
-        labels = {"sold": "treat such lines as sold", "skip": "leave them out"}
+        labels = {"skip": "leave such lines out", "sold": "treat them as sold"}
         if status.meaning is None:
             labels |= {"cancel": "treat them as cancelled", "return": "treat them as returns"}
     return text, labels

@@ -425,7 +425,16 @@ FILE_KINDS = (
         Wanted(
             ("reference", "sku", "quantity"),
             (
-                *("location", "unit", "reason", "note", "occurred_at", "status", "cancelled"),
+                *(
+                    "location",
+                    "unit",
+                    "reason",
+                    "note",
+                    "occurred_at",
+                    "date",
+                    "status",
+                    "cancelled",
+                ),
                 *("returned_quantity", "cancelled_quantity", "sale_reference"),
             ),
             "orders",

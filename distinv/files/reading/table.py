@@ -26,7 +26,7 @@ from distinv.files.reading.columns import (
 )
 from distinv.files.reading.corrections import INHERITED_CHARS as INHERITED_CHARS
 from distinv.files.reading.corrections import MODIFIERS, Corrections, is_negative
-from distinv.layout import IGNORE, Layout
+from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
 _READERS_MAX = 256
@@ -369,6 +369,10 @@ class Table:
         questions = corrections.questions(labels, [*mapped])
         self.words |= {word: each for word, each in corrections.directions.items() if each}
         self._finish(questions)
+
+    def meaning_of(self, key: str) -> Meaning | None:
+        """Return the meaning of an order status, or None if it is unknown."""
+        return self.layout.words.get(key)
 
     def _direction_of(self, word: str) -> str | None:
         """Return the direction of a word that the layout lacks, if it is evident."""

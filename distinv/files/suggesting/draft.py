@@ -14,6 +14,7 @@ from attrs import evolve, frozen
 from distinv.errors import AnswerNeeded
 from distinv.files.reading.import_rows import COUNTED, kind_of
 from distinv.files.reading.opening import check_options
+from distinv.files.reading.status_words import flag_key, status_key
 from distinv.files.reading.table import ReadingOptions
 from distinv.files.suggesting.detection import open_table
 from distinv.files.suggesting.guessed_table import first_roles
@@ -65,12 +66,15 @@ def draft(
     for row in islice(table.cell_rows(), _SAMPLED_ROWS):
         for label, cell in zip(labels, row.cells, strict=False):
             text = str(cell).strip()[:60].encode(errors="replace").decode()
+            if kind == "orders":  # The person may give any column the role of a status.
+                table.meaning_of(status_key(text))
+                table.meaning_of(flag_key(label))
             if text and len(samples[label]) < SAMPLES and text not in samples[label]:
                 samples[label].append(text)
                 roles.setdefault(label, IGNORE)
     is_unknown = not layout.heading_row and not table.columns.cells
     return Draft(
-        evolve(layout, columns=roles),
+        evolve(layout, words=table.layout.words, columns=roles),
         {label: samples.get(label, []) for label in roles},
         (*wanted.all, IGNORE),
         tuple(roles if is_unknown else table.unconfirmed | doubts),

@@ -27,8 +27,9 @@ from distinv.files.suggesting.evidence import Evidence
 from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.missing_columns import choices, missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock, section_place
+from distinv.files.suggesting.statuses import MEANINGS, USUAL
 from distinv.files.suggesting.topics import names_lot, topic_of
-from distinv.layout import IGNORE, Layout
+from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import MAIN, Question
 
 _SAMPLED_ROWS = 50
@@ -97,6 +98,7 @@ class GuessedTable(Table):
         return evolve(
             self.layout,
             columns=named,
+            words={key: MEANINGS[key] for key in USUAL.split() if self.kind == "orders"},
             needs_location=columns.guesses_locations,
             repeated_lines=repeated,
             grouped=system is not None,
@@ -124,6 +126,11 @@ class GuessedTable(Table):
                 roles[key] = role if earlier == IGNORE or role in self.wanted.needed else earlier
         self.layout = evolve(self.layout if self.layout.grouped else reader.layout, columns=roles)
         return reader
+
+    def meaning_of(self, key: str) -> Meaning | None:
+        if key in MEANINGS and key not in self.layout.words:
+            self.layout = evolve(self.layout, words={**self.layout.words, key: MEANINGS[key]})
+        return MEANINGS.get(key)
 
     def _direction_of(self, word: str) -> str | None:
         return direction_of(word)

@@ -105,6 +105,7 @@ KNOWN: dict[str, Sequence[str]] = {
     ),
     "sale_reference": ("salereference originalorder originalinvoice refundfor ursprungsbeleg",),
     "occurred_at": ("occurredat",),
+    "date": ("orderdate", "receiptdate", "saledate", "belegdatum", "date", "datum", "fecha", "day"),
     "direction": ("direction inout richtung bewegungsrichtung sens sentido richting kierunek",),
     "tracked": (
         """tracked trackinventory trackstock trackquantity inventorytracked managestock

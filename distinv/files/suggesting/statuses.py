@@ -2,23 +2,8 @@
 
 from __future__ import annotations
 
-import re
-import unicodedata
-from functools import lru_cache
-from typing import Literal, TypeAlias
-
-Meaning: TypeAlias = Literal[
-    "sold",
-    "open",
-    "neutral",
-    "skip",
-    "cancelled",
-    "returned",
-    "refunded",
-    "return",
-    "refund",
-    "charge",
-]
+from distinv.files.reading.status_words import flag_key, status_key
+from distinv.layout import Meaning
 
 _WORDS: dict[Meaning, str] = {
     "sold": """sold paid fullypaid partiallypaid complete completed processing processed confirmed
@@ -71,45 +56,16 @@ _WORDS: dict[Meaning, str] = {
         fraisdelivraison remise envio gastosdeenvio descuento spedizione sconto verzendkosten
         korting frete""",
 }
-_MEANINGS = {word: meaning for meaning, words in _WORDS.items() for word in words.split()}
-_CANCELLATIONS = ("cancellation", "storno", "stornierung", "annulation")
-_AGENT = re.compile(r" (?:by|durch|vom|von|par|por|da|dal|door) .*")
-_FLAG = re.compile(
-    r"^(?:(?:is|was|order|line|item|date) )+|(?: (?:at|on|am|le|el|il|op|date|datum|flag))+$"
-)
-
-
-@lru_cache(2_048)
-def _words_of(text: str) -> str:
-    """Return the text in lower case, without accents and with one space between its words."""
-    text = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", unicodedata.normalize("NFKD", text))
-    letters = "".join([char for char in text if not unicodedata.combining(char)])
-    return " ".join(re.findall(r"[^\W_]+", letters.casefold().replace("ł", "l")))
+MEANINGS = {word: meaning for meaning, words in _WORDS.items() for word in words.split()}
+USUAL = """paid partiallypaid authorized processing complete completed fulfilled shipped delivered
+    pending pendingpayment onhold unfulfilled unshipped partial sale failed draft cancelled canceled
+    voided returned restocked refunded partiallyrefunded return refund shipping discount total"""
+"""The words that every suggested layout has, because a first export rarely shows them all."""
 
 
 def meaning_of(text: str) -> Meaning | None:
-    """Return the meaning of a status, or None if it is unknown.
-
-    Only a whole status counts, because "cancellation refused" is not a cancellation.
-    """
-    words = _words_of(text[:200]).removeprefix("wc ")
-    return _MEANINGS.get(_AGENT.sub("", words).replace(" ", ""))
-
-
-def is_cancellation(text: str) -> bool:
-    """Return whether a word for "cancelled" can also be the type of a line that undoes another."""
-    return _words_of(text[:200]).endswith(_CANCELLATIONS)
+    return MEANINGS.get(status_key(text))
 
 
 def meaning_of_flag(heading: str) -> Meaning | None:
-    """Return the meaning of a yes or a date under a heading such as `Refunded at`."""
-    return meaning_of(_FLAG.sub("", _words_of(heading[:200])))
-
-
-def scope_of(heading: str) -> Literal["line", "order"] | None:
-    """Return whether a column describes one line or the whole order, if its heading says so."""
-    words = _words_of(heading[:200])
-    if re.search(r"line|item|position|artikel|ligne|linea|riga", words.replace("online", "")):
-        return "line"
-    order = r"order|financial|payment|bestell|auftrag|zahlung|commande|pedido|ordine"
-    return "order" if re.search(order, words) else None
+    return MEANINGS.get(flag_key(heading))

@@ -1,0 +1,132 @@
+"""An import books the difference to an order's balance, and nothing if that is unknown."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+from test_import_orders import PLAIN, STATUS, UNDERSTOOD, WEEKS_US, Shop, counts
+
+from distinv import Layout, calls
+from distinv.api.backend import backend_of
+from distinv.credentials import make_claims
+from distinv.inventory.protocol.commands import Archive
+from distinv.inventory.protocol.history import fingerprint
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    with Shop(tmp_path) as store:
+        yield store
+
+
+def archive(shop: Shop) -> None:
+    shop.receive({"C": 1})
+    shop.now.now_us += WEEKS_US
+    record = shop.machine.last_record(shop.seq)
+    shop.execute([calls.Call((Archive(shop.seq, fingerprint(record), 0),), None, print)])
+
+
+@dataclass
+class ModelOrder:
+    ordered: int
+    returned: int = 0
+    open: int = 0
+    gone: int = 0
+    """The units that the books should lack."""
+    reservation: int = 0
+    is_booked: bool = False
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_stock_follows_a_plain_model_of_orders(shop: Shop, seed: int) -> None:
+    random, is_archived = Random(seed), False
+    orders = {str(number): ModelOrder(random.randint(2, 6)) for number in range(3)}
+    for step in range(40):
+        name, order = random.choice([*orders.items()])
+        action = random.choice(["ship", "ship", "grow", "return", "export", "export"])
+        if step == 2 * seed + 4:
+            archive(shop)
+            is_archived = True
+        elif action == "ship" and not order.is_booked:
+            order.reservation = shop.reserve({"A": order.ordered}, commit=True, reference=name).id
+            order.open, order.is_booked = order.ordered, True
+        elif action == "ship" and order.open:
+            shop.fulfill(order.reservation, {"A": (parcel := random.randint(1, order.open))})
+            order.open, order.gone = order.open - parcel, order.gone + parcel
+        elif action == "grow":
+            order.ordered += 1
+        elif action == "return" and order.returned < order.gone:
+            order.returned += 1
+        elif action == "export":
+            names = random.sample([*orders], 2)
+            rows = " ".join([f"{at},A,{orders[at].ordered},{orders[at].returned}" for at in names])
+            options: dict[str, Any] = {"changed_orders": "update", "on_error": "skip"}
+            report = shop.load(f"{PLAIN},returned_quantity", rows, **options)
+            assert all(is_archived and "archived" in each.message for each in report.errors)
+            for line, each in enumerate([orders[at] for at in names], 2):
+                if line not in {error.line for error in report.errors}:
+                    each.gone, each.is_booked = each.ordered - each.open - each.returned, True
+        assert shop.sold()[0] == sum([each.gone for each in orders.values()])
+
+
+@pytest.mark.parametrize("row", ["1,A,6,shipped", "1,A,6,returned"])
+@pytest.mark.parametrize("is_open", [True, False])
+def test_no_answer_books_a_partly_archived_order(shop: Shop, row: str, is_open: bool) -> None:
+    order = shop.reserve({"A": 6}, commit=True, reference="1")
+    shop.fulfill(order, {"A": 5})
+    archive(shop)
+    if not is_open:
+        shop.fulfill(order)
+    (question,) = shop.load(STATUS, row, changed_orders="update", archived_orders="new").questions
+    assert counts(shop.load(STATUS, row, **question.answers[0].options)) == (0, 0, 1)
+
+
+@pytest.mark.parametrize("row", ["1,A,2,returned", "1,A,0,cancelled", "1-R,A,-1,"])
+def test_return_of_an_archived_order_is_asked_about(shop: Shop, row: str) -> None:
+    shop.load(PLAIN, "1,A,2")
+    archive(shop)
+    assert counts(shop.load(STATUS, row, archived_orders="skip")) == (0, 0, 1)
+    assert [each.kind for each in shop.load(STATUS, row).questions] == ["archived_order"]
+
+
+def test_update_is_refused_while_other_goods_are_reserved(shop: Shop) -> None:
+    shop.reserve({"A": 3}, reference="1")
+    assert (
+        "amend or release" in shop.load(PLAIN, "1,B,3", changed_orders="update").errors[0].message
+    )
+
+
+def test_receipt_of_another_day_is_no_repetition(shop: Shop) -> None:
+    headings = "Receipt,Date,SKU,Qty"
+    shop.load(headings, "1,2026-02-03,A,1")
+    for same in ("2026-02-03_10:15", "3.2.26", ""):
+        assert counts(shop.load(headings, f"1,{same},A,1")) == (0, 1, 0)
+    (question,) = shop.load(headings, "1,2026-03-02,A,1").questions
+    shop.load(headings, "1,2026-03-02,A,1", **question.answers[0].options)
+    assert shop.sold() == [2, 0, 0]
+
+
+@pytest.mark.parametrize("case", UNDERSTOOD.values(), ids=UNDERSTOOD)
+def test_layout_has_the_words_of_its_file(shop: Shop, case: tuple[str, str, list[int]]) -> None:
+    headings, rows, sold = case
+    layout = shop.load(headings, rows, dry_run=True).layout
+    assert layout is not None
+    counts(shop.load(headings, rows, layout=Layout.from_toml(layout.to_toml())))
+    assert shop.sold() == sold
+
+
+def test_layout_has_the_usual_words_and_asks_about_others(shop: Shop) -> None:
+    layout = shop.load(STATUS, "1,A,2,paid").layout
+    assert counts(shop.load(STATUS, "1,A,2,wc-cancelled", layout=layout)) == (1, 0, 0)
+    assert shop.load(STATUS, "2,A,1,betald", layout=layout).questions[0].subject == "betald"
+
+
+def test_till_can_undo_imported_sales(shop: Shop) -> None:
+    backend_of(shop).claims = make_claims("kim", "till")
+    shop.undo_import(shop.load(PLAIN, "1,A,2").import_id)
+    assert shop.sold() == [0, 0, 0]
