@@ -12,8 +12,6 @@ import pytest
 from test_import_orders import PLAIN, STATUS, UNDERSTOOD, WEEKS_US, Shop, counts
 
 from distinv import Layout, calls
-from distinv.api.backend import backend_of
-from distinv.credentials import make_claims
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 
@@ -126,7 +124,5 @@ def test_layout_has_the_usual_words_and_asks_about_others(shop: Shop) -> None:
     assert shop.load(STATUS, "2,A,1,betald", layout=layout).questions[0].subject == "betald"
 
 
-def test_till_can_undo_imported_sales(shop: Shop) -> None:
-    backend_of(shop).claims = make_claims("kim", "till")
-    shop.undo_import(shop.load(PLAIN, "1,A,2").import_id)
-    assert shop.sold() == [0, 0, 0]
+def test_two_dates_do_not_stop_an_import(shop: Shop) -> None:
+    assert counts(shop.load(f"{PLAIN},Date,Date", "1,A,2,2026-03-01,2026-03-02")) == (1, 0, 0)

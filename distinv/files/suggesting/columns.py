@@ -115,7 +115,7 @@ def _add_known(
             found = _find("quantity", headings, levels) or [
                 at for at in free if str(headings[at]).strip().casefold() == "auf lager"
             ]
-        if len(found) > 1 and column == "reorder_point" and wanted.amount:
+        if len(found) > 1 and column in ("reorder_point", "date") and wanted.amount:
             continue
         if len(found) > 1 and column not in SEVERAL:
             questions.append(competition(column, [label_of(headings, at) for at in found]))

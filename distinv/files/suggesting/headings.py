@@ -105,7 +105,10 @@ KNOWN: dict[str, Sequence[str]] = {
     ),
     "sale_reference": ("salereference originalorder originalinvoice refundfor ursprungsbeleg",),
     "occurred_at": ("occurredat",),
-    "date": ("orderdate", "receiptdate", "saledate", "belegdatum", "date", "datum", "fecha", "day"),
+    "date": (
+        *("orderdate bestelldatum", "receiptdate belegdatum", "saledate", "date datum fecha"),
+        *("createdat", "invoicedate", "day", "datetime timestamp"),
+    ),
     "direction": ("direction inout richtung bewegungsrichtung sens sentido richting kierunek",),
     "tracked": (
         """tracked trackinventory trackstock trackquantity inventorytracked managestock
