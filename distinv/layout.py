@@ -43,6 +43,8 @@ class SkipRule:
     """None of these columns may hold one of its words."""
     reason: str = "that the layout skips"
     """Text for the report, which follows the word "lines"."""
+    action: Literal["skip", "zero", "next", "reject"] = "skip"
+    """Instead of skipping a row, count it as 0, read its next quantity column, or reject it."""
 
 
 @frozen(kw_only=True)

@@ -44,6 +44,7 @@ from distinv.api.values import (
 )
 from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory.protocol import queries
+from distinv.inventory.protocol.gtins import gtin_of
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
 from distinv.inventory.protocol.rejections import with_reason
 from distinv.inventory.protocol.rules import LIMITS
@@ -261,6 +262,8 @@ def find_items(code: str, **options: Unpack[ReadOptions]) -> PreparedQuery[list[
     Returns:
         Up to 1,000 items, sorted by SKU. Several items may share a barcode.
     """
+    if isinstance(code, str) and ("\x1d" in code or len(code) > LIMITS.sku_chars):
+        code = gtin_of(code) or code  # Such a scan is not valid in a query.
     return _prepare(
         queries.BarcodeQuery(text(code)),
         options,

@@ -15,8 +15,9 @@ from typing import Literal, TypeAlias
 
 from distinv.api.values import item_of, location_of
 from distinv.api.watching import changes_of
-from distinv.inventory.protocol.barcodes import codes_of, normal_form
+from distinv.inventory.protocol.barcodes import codes_of
 from distinv.inventory.protocol.compatibility import effects_of
+from distinv.inventory.protocol.gtins import spellings
 from distinv.inventory.protocol.history import Effect, Kind
 from distinv.inventory.protocol.outcomes import CountRow, ThresholdRow
 from distinv.inventory.protocol.queries import History, HistoryRow
@@ -169,7 +170,9 @@ class StockCopy:
 
         If the code is itself a SKU, return only that SKU. Otherwise, look the code up as a barcode.
         """
-        return [code] if code in self.items else sorted(self._barcodes.get(normal_form(code), ()))
+        if code in self.items:
+            return [code]
+        return sorted(next(filter(None, map(self._barcodes.get, spellings(code))), ()))
 
     def stocked(self, location: str) -> Sequence[str]:
         """Return the sorted SKUs with stock at a location. Later changes modify the result."""

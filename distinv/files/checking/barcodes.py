@@ -11,7 +11,8 @@ from typing import Any
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.marked_cells import ERRORS
 from distinv.files.reading.cell_formats import clean, describe_damage, is_blank
-from distinv.inventory.protocol.barcodes import codes_of, normal_form
+from distinv.inventory.protocol.barcodes import codes_of
+from distinv.inventory.protocol.gtins import gtin_of, has_check_digit, spellings
 from distinv.inventory.protocol.outcomes import ItemRow
 
 _SEPARATOR = re.compile(r"[,;|\r\n]")
@@ -52,8 +53,8 @@ def _split(cell: Any, *, is_literal: bool) -> list[str] | None:
         words = part.split()
         if all(map(_GTIN.fullmatch, words)):
             codes += words
-        elif _GTIN.fullmatch(joined := "".join(words)) and _has_check_digit(joined):
-            codes.append(joined)  # The digits are grouped as on the label.
+        elif (len(part) > 14 or not part.isdigit()) and (gtin := gtin_of(part)):
+            codes.append(gtin)
         elif not is_blank(part) and not _PLACEHOLDER.fullmatch(part):
             codes.append(part.partition(".")[0] if _WHOLE_FLOAT.fullmatch(part) else part)
     for code in codes:
@@ -62,16 +63,12 @@ def _split(cell: Any, *, is_literal: bool) -> list[str] | None:
 
 
 def _check_undamaged(code: str) -> None:
-    is_rounded = _ROUNDED.fullmatch(code) and code.strip("0") and not _has_check_digit(code)
+    is_rounded = _ROUNDED.fullmatch(code) and code.strip("0") and not has_check_digit(code)
     if is_rounded or code in ERRORS or (describe_damage(code) and not _WHOLE_FLOAT.fullmatch(code)):
         raise InvalidRequest(
             f"the spreadsheet program has damaged the barcode {code!r:.60}. Format the column as "
             "text, enter the barcodes again, and save the file"
         )
-
-
-def _has_check_digit(code: str) -> bool:
-    return not sum([int(digit) * (3 if at % 2 else 1) for at, digit in enumerate(code[::-1])]) % 10
 
 
 def cell_of(barcodes: Sequence[str]) -> str:
@@ -89,7 +86,7 @@ class CodeLookup:
     def __init__(self, codes: Sequence[str]) -> None:
         """`codes` are the file's codes that are not the SKU of any item."""
         self._codes = codes
-        self._owners: dict[str, list[str]] = {normal_form(code): [] for code in codes}
+        self._owners: dict[str, list[str]] = {at: [] for code in codes for at in spellings(code)}
         self._has_barcodes = self._has_gtin_skus = False
 
     def note(self, items: Iterable[ItemRow]) -> None:
@@ -100,6 +97,9 @@ class CodeLookup:
             for code in codes_of(item.sku, item.attributes, item.barcodes):
                 if code in self._owners:
                     self._owners[code].append(item.sku)
+
+    def _find(self, code: str) -> list[str]:
+        return next(filter(None, map(self._owners.get, spellings(code))), [])
 
     def owners(self, *, creates: bool) -> dict[str, list[str]]:
         """Return the SKUs of the items that have each code, for the codes that are barcodes.
@@ -113,5 +113,5 @@ class CodeLookup:
         return {
             code: skus
             for code in self._codes
-            if (skus := self._owners[normal_form(code)]) or (is_suspect and _GTIN.fullmatch(code))
+            if (skus := self._find(code)) or (is_suspect and _GTIN.fullmatch(code))
         }

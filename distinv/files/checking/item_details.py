@@ -1,4 +1,4 @@
-"""The barcodes and reorder points that a file gives for its items.
+"""The names, barcodes and reorder points that a file gives for its items.
 
 An `items` import applies them to every item. A `set` import applies them only to the items that it
 creates, so that a nightly stock file never overwrites the catalog, and never fails because of them.
@@ -41,7 +41,7 @@ from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import check_level
 from distinv.model import Question
 
-_LABELS = {"barcode": "barcodes", "reorder_point": "reorder points"}
+_LABELS = {"name": "names", "barcode": "barcodes", "reorder_point": "reorder points"}
 _NEW_ITEM = ItemRow("", "", "each", 0, {}, False, 0)
 
 
@@ -72,6 +72,8 @@ class ItemDetails:
         self.has_barcode_column = False
         self.barcodes: dict[str, tuple[str, ...]] = {}
         """The valid barcodes, by SKU."""
+        self._names: dict[str, tuple[int, str]] = {}
+        """The first name that a stock list gives for each SKU, with its line."""
         self._points: dict[str, int] = {}
         self._notes: dict[str, str] = {}
         """Notes for the report, by topic."""
@@ -84,6 +86,8 @@ class ItemDetails:
 
     def note(self, row: Row, parsed: ImportRow) -> None:
         """Keep the details of a row, if it has any."""
+        if self._table.layout.kind == "set" and row.values.get("name"):
+            self._names.setdefault(parsed.sku, (row.line, str(row.values["name"])))
         barcode, point = row.values.get("barcode"), row.values.get("reorder_point")
         if barcode is not None or point is not None:
             self.has_barcode_column |= barcode is not None
@@ -97,6 +101,13 @@ class ItemDetails:
         items = names.items
         rows = [each for each in self._cells if each.line not in self._tally.rejected]
         self._cells = []
+        self._names = {sku: each for sku, each in self._names.items() if items.get(sku) is None}
+        for sku, (line, name) in [*self._names.items()]:
+            try:
+                calls.put_item(sku, name=name)  # This validates it.
+            except InvalidRequest as error:
+                del self._names[sku]
+                self._reject(line, "name", error)
         if self._only_new:
             new = [at for at in rows if items.get(at.sku) is None]
             if len(new) < len(rows):
@@ -263,6 +274,8 @@ class ItemDetails:
         if not isinstance(operation, PutItem):
             return [operation]
         sku = operation.sku
+        if sku in self._names:
+            operation = replace(operation, name=self._names[sku][1])
         codes = self.barcodes.get(sku)
         operations: list[Operation] = [
             operation if codes is None else with_barcodes(operation, codes)

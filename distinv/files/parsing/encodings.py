@@ -5,12 +5,11 @@ from __future__ import annotations
 import codecs
 import hashlib
 import re
-import unicodedata
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from io import BytesIO, TextIOWrapper
-from itertools import islice, pairwise
+from itertools import islice
 from pathlib import Path
 from typing import TextIO
 
@@ -61,6 +60,7 @@ _CANDIDATES = {
     "euc_jp": "Japanese Unix",
 }
 """The encodings that are offered if none can be detected, with the most common first."""
+_CHARDET_NAMES = {"big5hkscs": "cp950", "euc_jis_2004": "euc_jp"}
 _SAMPLE_BYTES = 1 << 16
 
 _WORD = re.compile(r"(?<![^\s;,|\"])[^\s;,|\"]*[^\x00-\x7f][^\s;,|\"]*")
@@ -85,12 +85,13 @@ _WESTERN = re.compile(
     # Japanese characters start with one of the remaining bytes, and often end in an ASCII letter.
     r"|(?<=[a-z\d])[’”“…™œšž](?![^\0-\x7f])|\s[–—•]\s|[ŒŠŽœ][a-z]{2}"
 )
-_CZECH_OR_TURKISH = re.compile(r"[ýþðÝÞÐ]|[ìù][a-z]")
-"""Matches letters that are rare in Western text, but whose bytes are common in these languages."""
+_EASTERN = re.compile(
+    r"[ýþðÝÞÐ]|[ìù][a-z]|[ÌÙ][A-Z]|\b[³£¯][a-zó]{2}|[a-z]{3}¹|[aeoó]³"
+    r"|(?i:\bè(?![rvm]e|s\b)[a-z]|è[aáeíko]|ø[áí]|ê(?:cz|k)|ñ(?:sk|c)|œ[clmnprw]|[áéí][a-z]*õ(?!e))"
+)
+"""Matches letters that are rare in Western text, but whose bytes are common in other languages."""
 _KANA = re.compile(r"[ぁ-ヿ]{2}")
 """Matches Japanese syllables, which text in other encodings hardly ever yields in pairs."""
-_ALPHABETS = ("CYRILLIC", "GREEK", "HEBREW", "ARABIC", "THAI")
-"""Scripts that are not mixed with Latin letters in one word."""
 _UTF8 = re.compile(rb"[\xc3\xc4\xc5][\x80-\xbf]|\xe2[\x80-\xbf]{2}")
 
 
@@ -212,11 +213,23 @@ def _encoding_of(start: bytes, sample: bytes | None, given: str | None) -> tuple
         return "cp932", _guessed("Japanese (cp932)", text)
     words = _WORD.findall(text := _decoded(sample, "cp1252"))
     is_western = _WESTERN.search(text) and not any(map(_NOT_WESTERN.search, words))
-    if is_western and not _CZECH_OR_TURKISH.search(text) and not _UTF8.search(start + sample):
-        return "cp1252", _guessed("Windows-1252", text)
+    if is_western and not _EASTERN.search(text) and not _UTF8.search(start + sample):
+        scores = _scores(sample)
+        rivals = [at for at in ("cp1250", "cp1254", "cp1257") if _decoded(sample, at) != text]
+        # A word or two give scores near zero, whose order means little.
+        if all(scores.get(at, 0) < 0.03 + 2 * scores.get("cp1252", 0) for at in rivals):
+            return "cp1252", _guessed("Windows-1252", text)
     raise _which_encoding(
         "the file is not valid UTF-8, and its encoding cannot be detected", sample
     )
+
+
+def legacy_encoding(text: bytes, given: str | None) -> str:
+    """Return the encoding of text that is not Unicode. Raises AnswerNeeded if it is unclear."""
+    encoding = _codec_name(given) if given else _encoding_of(b"", text, None)[0]
+    if not _decoded(text, encoding):
+        raise _which_encoding(f"the file is not in the encoding {encoding!r}", text)
+    return encoding
 
 
 def _guessed(name: str, text: str) -> str:
@@ -237,32 +250,30 @@ def _decoded(sample: bytes, encoding: str) -> str:
         return ""
 
 
-def _oddity(text: str) -> float:
-    """Return the share of the words that are unlikely in any language."""
-    words = _WORD.findall(text[:_SAMPLE_BYTES])[:200]
-    return sum(map(_is_odd, words)) / max(1, len(words))
+def _scores(sample: bytes) -> dict[str, float]:
+    """Return chardet's confidence in each encoding, if it is installed."""
+    words = b" ".join([at for at in re.split(rb'[\n\t;,"]', sample) if not at.isascii()])
+    with suppress(ImportError, TypeError):  # Older versions lack these options.
+        from chardet import detect_all
 
-
-def _is_odd(word: str) -> bool:
-    if _NOT_WESTERN.search(word) or any(
-        a.islower() and b.isupper() and not (a + b).isascii() for a, b in pairwise(word)
-    ):
-        return True
-    scripts = {unicodedata.name(char, "?").partition(" ")[0] for char in word if not char.isascii()}
-    return bool(scripts & {"?", "BOX", "HALFWIDTH"}) or (
-        not scripts.isdisjoint(_ALPHABETS) and re.search("[A-Za-z]", word) is not None
-    )
+        found = detect_all(words, True, compat_names=False, include_encodings=_CANDIDATES)
+        scores = {str(at["encoding"]).replace("-", "_"): at["confidence"] for at in found}
+        return {_CHARDET_NAMES.get(name, name): score for name, score in scores.items()}
+    return {}
 
 
 def _which_encoding(cause: str, sample: bytes, besides: str = "") -> AnswerNeeded:
     """Ask for the encoding, showing a word of the sample in each encoding that can decode it."""
     readings: dict[str, str] = {}
-    for encoding in ("utf-8", *_CANDIDATES):
+    scores = _scores(sample)
+    for encoding in ("utf-8", *sorted(_CANDIDATES, key=lambda at: -scores.get(at, 0))):
         if encoding != besides and (text := _decoded(sample[:_SAMPLE_BYTES], encoding)):
             readings.setdefault(text, encoding)
     answers = [
         answer(f"read it as {_CANDIDATES.get(name, 'Unicode')} ({_example(text)})", encoding=name)
-        for text, name in sorted(readings.items(), key=lambda each: _oddity(each[0]))
+        for text, name in sorted(
+            readings.items(), key=lambda each: not scores and bool(_NOT_WESTERN.search(each[0]))
+        )
     ]
     text = f'{cause}. Save it as "CSV UTF-8", or choose the encoding that shows its text correctly'
     return asking(Question("encoding", "", text, tuple(answers)))

@@ -17,7 +17,7 @@ ERRORS = words_of(
 )
 """Spreadsheet errors as they appear in a CSV file, in several languages."""
 _QUANTITIES = ("returned_quantity", "cancelled_quantity", "subtract")
-DETAILS = ("barcode", "reorder_point")
+DETAILS = ("name", "barcode", "reorder_point")
 """Columns that `item_details` judges later. In a stock file they matter only for new items."""
 
 

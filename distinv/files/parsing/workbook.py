@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pickle
+import re
 import signal
 import subprocess
 import sys
@@ -18,11 +19,16 @@ from typing import IO
 from distinv.errors import ConfigError, InvalidRequest, StorageError
 from distinv.files.parsing import workbook_loader as loader
 from distinv.files.parsing.cells import CellRow, Rows
+from distinv.files.parsing.encodings import legacy_encoding
 from distinv.files.questions import answer, asking
 from distinv.model import Question
 
+_NO_CODE_PAGE = re.compile(rb"(?s)\xd0\xcf.*?\x09\x08\x08\0\0\x05\x05\0(?!.{0,400}\x42\0\x02\0)")
+"""Matches an Excel 95 workbook that does not state its encoding. Calamine assumes Windows-1252."""
+_BYTES = {ord(bytes([at]).decode("cp1252", "ignore") or chr(at)): at for at in range(128, 160)}
 
-def sheets(path: Path, wanted: str | None) -> dict[str, Rows]:
+
+def sheets(path: Path, wanted: str | None, encoding: str | None = None) -> dict[str, Rows]:
     """Return the visible sheets by name, or only the `wanted` sheet.
 
     Raises InvalidRequest for an unreadable workbook, ConfigError if the `excel` extra is missing,
@@ -56,9 +62,22 @@ def sheets(path: Path, wanted: str | None) -> dict[str, Rows]:
                 elif kind == "error":
                     what = f"sheet {name!r:.60} of" if name else "the spreadsheet"
                     raise InvalidRequest(f"cannot read {what} {str(path)!r}: {value}.")
+        with path.open("rb") as file:
+            if _NO_CODE_PAGE.match(file.read(1 << 20)):
+                chunks = {name: [_recoded(each, encoding)] for name, each in chunks.items()}
     except OSError as error:
         raise StorageError(f"cannot load {str(path)!r}: {error}") from None
     return {name: partial(_rows, each, is_export) for name, each in chunks.items()}
+
+
+def _recoded(chunks: Sequence[bytes], encoding: str | None) -> bytes:
+    rows = [row for chunk in chunks for row in pickle.loads(chunk)]
+    texts = [cell for row in rows for cell in row[1] if type(cell) is str and not cell.isascii()]
+    if raw := {text: text.translate(_BYTES).encode("latin-1", "replace") for text in texts}:
+        encoding = legacy_encoding(b"\n".join([*raw.values(), b""]), encoding)
+        for _, cells, *_ in rows:
+            cells[:] = [raw[at].decode(encoding) if at in raw else at for at in cells]
+    return pickle.dumps(rows)
 
 
 def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) -> Iterator[CellRow]:

@@ -13,7 +13,7 @@ import pickle
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from datetime import date, datetime
+from datetime import date, datetime, time
 from itertools import chain, islice
 from typing import IO, Any, Literal, TypeAlias
 from zipfile import BadZipFile, ZipFile
@@ -226,7 +226,7 @@ def _cell(value: Any) -> Any:
         if abs(value) >= EXACT_IN_A_CELL:
             return long_number(value)
         return value if value % 1 else int(value)  # Spreadsheets store all numbers as floats.
-    if isinstance(value, datetime) and (value.hour or value.minute):
+    if isinstance(value, datetime) and value.time() != time.min:
         return value.isoformat(" ")
     return value.strftime("%Y-%m-%d") if isinstance(value, date) else value
 

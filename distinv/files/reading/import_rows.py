@@ -387,7 +387,9 @@ FILE_KINDS = (
         "items",
         "catalogue",
         Wanted(
-            ("sku",), ("name", "unit", "scale", "attributes", "discontinued", *DETAILS), "stock"
+            ("sku",),
+            ("name", "unit", "scale", "attributes", "discontinued", "barcode", "reorder_point"),
+            "stock",
         ),
         _read_item,
         check_level,

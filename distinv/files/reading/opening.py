@@ -177,7 +177,8 @@ def _charset(path: Path) -> str:
 
 def _sources(path: Path, content: Content, table: Table) -> dict[str, Rows]:
     """Return the rows with the layout's sheet or separator, or with those that may replace it."""
-    layout, options = table.layout, table.options
+    layout = table.layout
+    options = evolve(table.options, encoding=table.options.encoding or layout.encoding)
     first = evolve(
         options,
         sheet=options.sheet or layout.sheet,
@@ -373,7 +374,7 @@ def format_of(path: Path, content: Content, given: str | None) -> str:
 def candidates_of(path: Path, content: Content, options: ReadingOptions) -> dict[str, Rows]:
     """Return the candidate row sources for a file: one per separator, or one per sheet."""
     if not content.encoding:
-        return sheets(path, options.sheet)
+        return sheets(path, options.sheet, options.encoding)
     separators = options.separator or SEPARATORS
     marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
     if marked is not None and options.separator is None:

@@ -86,7 +86,7 @@ class RowReader:
         has_lots = "lot" in columns.cells or layout.repeated_lines == "add"
         self.columns = evolve(columns, has_lots=has_lots)
         self.rules = [
-            (rule.reason, [*_tests(rule.when, found, True), *_tests(rule.unless, found, False)])
+            (rule, [*_tests(rule.when, found, True), *_tests(rule.unless, found, False)])
             for rule in layout.skip
         ]
         self._one: list[tuple[str, int]] = []
@@ -128,14 +128,20 @@ class RowReader:
                 values[name] = first
         return values
 
-    def skip(self, cells: Sequence[Any]) -> str:
-        """Return the reason of the first rule that skips the row, or else ""."""
-        for reason, tests in self.rules:
+    def apply_rules(self, cells: Sequence[Any], values: dict[str, Any], amount: str) -> str:
+        """Apply the first matching rule. Return why the row is skipped, or raise InvalidRequest."""
+        for rule, tests in self.rules:
             if all(
                 words.isdisjoint(_words_in("" if at is None else cells[at])) != is_wanted
                 for at, words, is_wanted in tests
             ):
-                return reason
+                if rule.action == "skip":
+                    return rule.reason
+                if rule.action == "reject":
+                    raise InvalidRequest(rule.reason)
+                others = self.columns.cells.get(amount, ())[1:]
+                values[amount] = 0 if rule.action == "zero" else _first(cells, others)
+                break
         return ""
 
     def problem(self, cells: Sequence[Any]) -> str:
@@ -339,12 +345,12 @@ class Table:
         row = None
         for row, reader, cells, values, problem in self._lines():
             columns, layout = reader.columns, reader.layout
-            skip = reader.skip(cells) if reader.rules else ""
-            if layout.grouped or layout.sku_format != "cell":
-                try:
+            try:
+                if layout.grouped or layout.sku_format != "cell":
                     corrections.complete(values, layout)
-                except InvalidRequest as error:
-                    problem = problem or str(error)
+                skip = reader.apply_rules(cells, values, amount) if reader.rules else ""
+            except InvalidRequest as error:
+                skip, problem = "", problem or str(error)
             if location:
                 values.setdefault("location", location)
             if layout.scans and "sku" in values:

@@ -115,7 +115,7 @@ def _add_known(
             found = _find("quantity", headings, levels) or [
                 at for at in free if str(headings[at]).strip().casefold() == "auf lager"
             ]
-        if len(found) > 1 and column in ("reorder_point", "date") and wanted.amount:
+        if len(found) > 1 and column in ("name", "reorder_point", "date") and wanted.amount:
             continue
         if len(found) > 1 and column not in SEVERAL:
             questions.append(competition(column, [label_of(headings, at) for at in found]))
@@ -250,6 +250,8 @@ def _add_system(
         cells.pop("location", None)
     used = {name: positions for name, positions in cells.items() if name in wanted.all}
     labels = {name: [label_of(headings, at) for at in each] for name, each in cells.items()}
+    if "on_hand" in chosen.mapped:  # The user has chosen between the count and the books.
+        labels.pop("counted", None)
     facts = {name: each for name, each in cells.items() if name not in KNOWN}
     return evolve(
         chosen,

@@ -79,7 +79,7 @@ class GuessedTable(Table):
             for place, at in zip(sorted(positions), positions, strict=True):
                 roles[at], order[place] = role, at  # The preferred column of a role comes first.
         named = {labels[at]: roles[at] for at in order if at in roles}
-        if self.layout.heading_row and not (system and system.confirmed):
+        if self.layout.heading_row and not (system and system.source):
             chosen = {labels[at] for at in positions_of(given or (), headings).values()}
             own = (
                 {*headings}
@@ -248,7 +248,8 @@ class GuessedTable(Table):
             if self.is_json:
                 reader = self._reader_of(tuple(cells))
                 headings, columns, cells = reader.headings, reader.columns, [*cells.values()]
-            for at in (*columns.unused, *columns.cells.get("barcode", ())):
+            names = columns.cells.get("name", ()) if self.wanted.amount else ()
+            for at in (*columns.unused, *columns.cells.get("barcode", ()), *names):
                 cell = cells[at] if at < len(cells) else ""
                 code = clean(str(cell)) if type(cell) in (str, int) else ""
                 if len(code) > 3 or not code.isdecimal():

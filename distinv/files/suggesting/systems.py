@@ -57,8 +57,8 @@ class System:
     """Whether several lines for the same level are added up."""
     skip: Sequence[Mapping[str, Any]] = ()
     """Rules like `SkipRule`, by column name. Only those with `items` apply to a list of items."""
-    confirmed: bool = True
-    """Whether the format was checked against its system. If not, it is only a suggestion."""
+    source: str = ""
+    """What the format was checked against. Without a source, it is only a suggestion."""
 
     def rules(self, labels: Mapping[str, Sequence[str]], *, has_amount: bool) -> Iterator[SkipRule]:
         """Yield the rules for a file. `labels` holds its headings for each column."""
@@ -74,9 +74,10 @@ class System:
                 }
                 for part in parts
             )
+            action = rule.get("action", "skip")
             applies = (has_amount or rule.get("items")) and {*needed, *parts[1]} <= {*labels}
             if applies and (when or unless):
-                yield SkipRule(when=when, unless=unless, reason=rule["reason"])
+                yield SkipRule(when=when, unless=unless, reason=rule["reason"], action=action)
 
     def wrote(self, headings: Collection[str]) -> bool:
         """Return whether these normalized headings are those of this format."""

@@ -19,6 +19,7 @@ from distinv.errors import (
 from distinv.inventory.database.table import Row, Table
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.inventory.protocol.declarations import QUERIES, require_all
+from distinv.inventory.protocol.gtins import spellings
 from distinv.inventory.protocol.history import replayed_outcome
 from distinv.inventory.protocol.outcomes import (
     ItemRow,
@@ -187,8 +188,11 @@ class Reader:
 
     def barcode(self, query: BarcodeQuery) -> Items:
         self._tables.write()
-        found, limits = self._tables.barcodes.find(query.code), self._limits
-        return Items(self.seq, _take_page(found, limits.page_rows, limits.page_bytes)[0])
+        for code in spellings(query.code):
+            found, limits = self._tables.barcodes.find(code), self._limits
+            if items := _take_page(found, limits.page_rows, limits.page_bytes)[0]:
+                break
+        return Items(self.seq, items)
 
     def level_list(self, query: LevelListQuery) -> Levels:
         """List levels. The page may be short, as at most `Limits.page_scan_rows` are scanned."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, StaleVersion
+from distinv.inventory.protocol.gtins import gtin_of
 from distinv.web.page.draft import CODE_CHARS_MAX
 from distinv.web.page.routes import PageRoute
 from distinv.web.page.visit import Visit
@@ -44,6 +45,8 @@ async def _assign(visit: Visit) -> Response:
 async def _add_barcode(visit: Visit, sku: str, code: str, attempts: int = _ATTEMPTS) -> int:
     """Add a barcode without losing one that someone else adds. Return the item's version."""
     item = await visit.client.get_item(sku)
+    if len(code) > 14:  # The rest of a GS1 code, such as the lot, differs from pack to pack.
+        code = gtin_of(code) or code
     if code in item.barcodes:
         return item.version
     try:
