@@ -125,3 +125,11 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
         with suppress(OSError):  # NFS cannot lock a file that is open only for reading.
             fcntl.flock(file, fcntl.LOCK_EX)
         return (yield)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def config_home(tmp_path_factory):
+    """Keep the layouts that tests save out of the user's home directory."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("config")))
+        yield

@@ -5,14 +5,12 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
-from distinv.cli.mapping import add_mapping, mappings_of, save_mappings
+from distinv.cli.mapping import add_mapping, mappings_of
 from distinv.cli.options import Commands, add_client, add_partitions, with_client
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, REJECTED, describe, exit_status
-from distinv.cli.progress import progress_bar
 from distinv.cli.times import add_moment
 from distinv.cli.undo import run_undo
 from distinv.errors import AnswerNeeded, InvalidRequest
@@ -21,6 +19,10 @@ if TYPE_CHECKING:
     from distinv.model import ImportReport
 
 _SHOWN = 20
+_SHARED_OPTIONS = (
+    *("format", "import_id", "dry_run", "in_units", "decimal", "encoding", "sheet"),
+    *("layout", "guess"),
+)
 _OWN_OPTIONS = (
     *("kind", "create", "changed_orders", "archived_orders", "unmatched_returns"),
     *("repeated_lines", "reference_prefix", "after_undo"),
@@ -113,7 +115,8 @@ def _add_orders(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--repeated-lines",
         choices=("once", "add"),
-        help="how to count an item that an order lists under several statuses (default: ask)",
+        help="how to count an item that an order lists under several statuses, or that a stock "
+        "list repeats (default: ask)",
     )
     group.add_argument(
         "--reference-prefix",
@@ -212,8 +215,12 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
         if options.json:
             print_json({"error": describe(asking(*questions))})
         return exit_status(error)
-    if options.remember:
-        save_mappings(options)
+    if report.unconfirmed and not options.remember:
+        say(
+            f"warning: guessed the roles of {_some(report.unconfirmed, len(report.unconfirmed))}. "
+            "Confirm the layout at a terminal, or check and save it with --dry-run --remember NAME",
+            to=sys.stderr,
+        )
     if options.json:
         print_json(report)
     else:
@@ -226,28 +233,24 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
 
 
 def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> ImportReport:
-    mappings = mappings_of(options)
-    with progress_bar(counts=True) as show:
-        progress = None if show is None else partial(show, f"importing {options.file}")
-        return with_client(
-            options,
-            lambda client: client.import_file(
-                options.file,
-                format=options.format,
-                import_id=options.import_id,
-                on_error="skip" if options.skip_errors else "stop",
-                dry_run=options.dry_run,
-                progress=progress,
-                in_units=options.in_units,
-                decimal=options.decimal,
-                encoding=options.encoding,
-                separator=_separator_of(options),
-                sheet=options.sheet,
-                refused_to=options.refused,
-                **mappings,
-                **arguments,
-            ),
-        )
+    from distinv.cli.import_run import import_by_layout
+
+    def show(preview: ImportReport) -> None:
+        _show(preview)
+        if preview.totals:
+            print_table(("location", "total units"), [*preview.totals.items()])
+        say(_summary(preview))
+
+    given = {
+        **{name: getattr(options, name) for name in _SHARED_OPTIONS},
+        "on_error": "skip" if options.skip_errors else "stop",
+        "separator": _separator_of(options),
+        "refused_to": options.refused,
+        **mappings_of(options),
+        **arguments,
+    }
+    given = {name: value for name, value in given.items() if value is not None}
+    return import_by_layout(options, given, show)
 
 
 def _separator_of(options: argparse.Namespace) -> str | None:

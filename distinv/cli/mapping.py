@@ -1,15 +1,11 @@
-"""Options that map a file's headings and statuses, and storage for named mappings."""
+"""Options that map a file's headings and statuses, or name its layout."""
 
 from __future__ import annotations
 
 import argparse
-import json
-import os
-import sys
 from pathlib import Path
 from typing import Any
 
-from distinv.cli.output import say
 from distinv.errors import InvalidRequest
 
 
@@ -34,7 +30,16 @@ def add_mapping(parser: argparse._ActionsContainer) -> None:
     parser.add_argument(
         "--remember",
         metavar="NAME",
-        help="save the --map and --status options under this name, and add those saved before",
+        help="read the file by the layout with this name, and save the layout that was used",
+    )
+    parser.add_argument(
+        "--layout", metavar="FILE", help="read the file by this TOML layout (default: detected)"
+    )
+    parser.add_argument(
+        "--guess",
+        action=argparse.BooleanOptionalAction,
+        help="guess the roles of columns without asking, or never guess (default: use the layout "
+        "that was confirmed for these headings; otherwise ask at a terminal, and guess elsewhere)",
     )
     parser.add_argument(
         "--columns",
@@ -49,46 +54,18 @@ def mappings_of(options: argparse.Namespace) -> dict[str, Any]:
 
     given = {"columns": column_mapping(options.map), "statuses": status_mapping(options.status)}
     if options.columns is not None:
-        if options.map or options.remember:
+        if options.map:
             raise InvalidRequest(
-                "--columns is for files without headings, and cannot be combined with --map or "
-                "--remember"
+                "--columns is for files without headings, and cannot be combined with --map"
             )
         return {"columns": column_list(options.columns), "statuses": given["statuses"] or None}
-    if options.remember:
-        given = {
-            what: {**_read_kept(_path(what)).get(options.remember, {}), **mapping}
-            for what, mapping in given.items()
-        }
-        if not any(given.values()):
-            raise InvalidRequest(
-                f"no mapping is saved as {options.remember!r}; define one with --map or --status"
-            )
     return {what: mapping or None for what, mapping in given.items()}
 
 
-def save_mappings(options: argparse.Namespace) -> None:
-    """Save the mappings that were used for an import. Raises InvalidRequest."""
-    for what, mapping in mappings_of(options).items():
-        path = _path(what)
-        kept = _read_kept(path)
-        if kept.get(options.remember) == mapping:
-            continue
-        part = path.with_name(f".{path.name}.part")
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            text = json.dumps({**kept, options.remember: mapping}, ensure_ascii=False, indent=1)
-            part.write_text(text, "utf-8")
-            part.replace(path)
-        except OSError as error:
-            raise InvalidRequest(f"cannot write {path}: {error}") from None
-        note = f"note: saved the mapping as {options.remember!r} in {path}"
-        say(note, to=sys.stderr if options.json else None)
-
-
-def _path(what: str) -> Path:
-    home = os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config"
-    return Path(home, "distinv", f"{what}.json")
+def old_mappings(folder: Path, name: str) -> dict[str, dict[str, str]]:
+    """Return the `columns` and `statuses` that `--remember` saved up to release 0.3."""
+    kept = {what: _read_kept(folder / f"{what}.json") for what in ("columns", "statuses")}
+    return {what: each[name] for what, each in kept.items() if each.get(name)}
 
 
 def _read_kept(path: Path) -> dict[str, dict[str, str]]:

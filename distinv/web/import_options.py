@@ -10,12 +10,17 @@ import msgspec
 
 from distinv.errors import InvalidRequest
 from distinv.files.text_options import as_text, column_list, column_mapping, status_mapping
+from distinv.layout import Layout
 
 
 class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     """Import options; omitted ones are detected. The Idempotency-Key is the import id."""
 
     format: Literal["csv", "json", "jsonl", "xlsx"] | None = None
+    layout: str | None = None
+    """Text of a layout: TOML, or the JSON of a report's `layout`. Never a path."""
+    guess: bool = True
+    """If false, ask about each column whose role would be a guess."""
     dry_run: bool = False
     on_error: Literal["stop", "skip"] = "stop"
     create: bool | None = None
@@ -52,7 +57,15 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
                     "`map=HEADING=COLUMN`, once for each heading."
                 )
             found["columns"] = column_list(self.columns)
-        return found
+        return found | {"layout": None if self.layout is None else _layout_of(self.layout)}
+
+
+def _layout_of(text: str) -> Layout:
+    try:
+        is_json = text.lstrip().startswith("{")
+        return Layout.from_dict(msgspec.json.decode(text)) if is_json else Layout.from_toml(text)
+    except (InvalidRequest, msgspec.DecodeError, RecursionError) as error:
+        raise InvalidRequest(f"`layout` must be the text of a layout: {error}") from None
 
 
 def as_query(options: Mapping[str, Any]) -> str:

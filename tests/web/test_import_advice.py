@@ -10,14 +10,14 @@ import subprocess
 from functools import cache
 from io import BytesIO
 from unittest.mock import Mock
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, quote
 
 import msgspec
 import pytest
 from asgi_caller import Caller
 from attrs import Factory, frozen
 
-from distinv import AnswerNeeded, InvalidRequest, InventoryStore
+from distinv import AnswerNeeded, InvalidRequest, InventoryStore, Layout
 from distinv.api.json_values import plain
 from distinv.cli.main import main, make_parser
 from distinv.cli.questions import as_options
@@ -156,7 +156,7 @@ parser = cache(make_parser)
 def run(store, monkeypatch, capsys):
     """Return a function that runs `distinv` on the store, and returns the status and output."""
     monkeypatch.setattr("distinv.cli.main.make_parser", parser)
-    monkeypatch.setattr("distinv.cli.files.with_client", lambda options, use: use(store))
+    monkeypatch.setattr("distinv.cli.import_run.with_client", lambda options, use: use(store))
 
     def run(*arguments):
         status = main([*map(str, arguments), "--cluster", "shop"])
@@ -254,8 +254,9 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
         "repeated_lines": "once",
         "reference_prefix": "till 2/",
         "after_undo": "rest",
+        "guess": False,
     }
-    no_answers = {"path", "kind", "import_id", "progress", "count", "refused_to"}
+    no_answers = {"path", "kind", "import_id", "progress", "count", "refused_to", "layout"}
     assert set(inspect.signature(store.import_file).parameters) == {*options, *no_answers}
     monkeypatch.setattr(InventoryStore, "import_file", called := Mock(side_effect=InvalidRequest))
     run("import", "file", "--kind", "orders", *shell_words(as_options(options)))
@@ -265,7 +266,7 @@ def test_every_option_can_be_spelled_for_a_shell_and_a_query_string(store, run, 
         for name, value in parse_qsl(as_query(options))
     }
     parsed = msgspec.convert(query, ImportOptions, strict=False)
-    assert parsed.arguments() == options | {"count": None}
+    assert parsed.arguments() == options | {"count": None, "layout": None}
 
 
 def test_preview_lists_columns_and_statuses_and_answers_are_remembered(
@@ -332,3 +333,20 @@ async def test_outcome_tells_what_an_import_over_http_did(call):
 async def test_malformed_mapping_in_a_query_is_explained(call, query, advice):
     response = await call("POST", f"/imports/orders?{query}", body=b"a,b\n1,2\n")
     assert (response.status, advice in response.json["detail"]) == (400, True)
+
+
+@pytest.mark.anyio
+async def test_http_import_takes_the_text_of_a_layout_but_no_path(call, tmp_path):
+    async def preview(query):
+        path = f"/imports/set?dry_run=true&{query}"
+        return (await call("POST", path, body=b"Code,Stock\nMUG,4\n")).json
+
+    guessed = await preview("guess=true")
+    assert guessed["unconfirmed"] == ["Code", "Stock"]
+    assert len((await preview("guess=false"))["questions"]) == 2
+    Layout.from_dict(guessed["layout"]).save(path := tmp_path / "layout.toml")
+    for text in json.dumps(guessed["layout"]), path.read_text():
+        report = await preview(f"guess=false&layout={quote(text)}")
+        assert (report["unconfirmed"], report["totals"]) == ([], {"main": 4})
+    for text in path, "{":
+        assert "must be the text of a layout" in (await preview(f"layout={text}"))["detail"]

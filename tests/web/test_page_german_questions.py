@@ -1,4 +1,4 @@
-"""The importer speaks English, so the German page words its questions from their data."""
+"""The German page translates every text that the source of the importer contains."""
 
 from __future__ import annotations
 
@@ -8,77 +8,82 @@ from pathlib import Path
 
 import pytest
 
-from distinv import Answer, Question, files
+from distinv import files
 from distinv.files.reading.import_rows import FILE_KINDS
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import macros
 
-
-def german(macro, *arguments, kind="set"):
-    words = macros("upload_words", LANGUAGES["de"], upload={"options": {"kind": kind}})
-    return " ".join(re.sub("<.*?>", " ", str(getattr(words, macro)(*arguments))).split())
-
-
-@pytest.fixture(scope="module")
-def calls():
-    """The importer's calls of `Question` and `answer`."""
-    sources = [path.read_text("utf-8") for path in Path(files.__file__).parent.glob("*.py")]
-    trees = [ast.parse(text) for text in sources if "Question(" in text or "answer(" in text]
-    return [
-        node
-        for tree in trees
-        for node in ast.walk(tree)
-        if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("Question", "answer")
-    ]
+GERMAN = LANGUAGES["de"]
+_FOLDER = Path(files.__file__).parent
+_WITHOUT_MESSAGES = {"export", "questions.py", "text_options.py", "headings.py", "topics.py"}
+_NO_TEXT = re.compile(r"re\.\w+|LOGGER\.\w+|.*\.(split|execute\w*)|frozenset", re.DOTALL)
+"""Matches the functions that take patterns, log messages, lists of words and SQL."""
+_NEVER_SHOWN = re.compile(
+    r"undo (import {})?|count {}|order (changed|cancelled)|field limit|part, rowid|wc |auf lager"
+    r"|(import sys;|yes true|no false|kg kgs|status cancelled) .*"
+    r"|(on at in|main default|export import) .*|[\w ]+\n[\w\s]+"
+)
+"""Matches ledger notes, code and vocabulary."""
 
 
-def test_every_kind_of_question_has_a_german_cause(calls):
-    kinds = {call.args[0].value for call in calls if call.func.id == "Question"}
-    assert "decimal" in kinds
-    assert [kind for kind in kinds if not german("question", Question(kind, "", ""), 1)] == []
+def texts_in(node):
+    """Yield each string that has a word and a space, with `{}` for its variable parts."""
+    if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+        return
+    if isinstance(node, ast.Call) and _NO_TEXT.fullmatch(ast.unparse(node.func)):
+        return
+    text, children = "", ast.iter_child_nodes(node)
+    if isinstance(node, ast.JoinedStr):
+        text = "".join(at.value if isinstance(at, ast.Constant) else "{}" for at in node.values)
+        children = [at.value for at in node.values if isinstance(at, ast.FormattedValue)]
+    elif isinstance(node, ast.Constant) and isinstance(node.value, str):
+        text = node.value
+    if " " in text and re.search("[a-z]{2}", text) and not _NEVER_SHOWN.fullmatch(text):
+        yield "{}" * (text[0] in " ;.") + text + "{}" * text.endswith(" ")
+    for child in children:
+        yield from texts_in(child)
 
 
-def test_every_option_of_an_answer_has_german_words(calls):
-    samples = {"columns": {"A": "sku"}, "statuses": {"A": "sold"}, "kind": "set", "decimal": ","}
-    options = [
-        (each.arg, each.value.value)
-        if isinstance(each.value, ast.Constant)
-        else (each.arg, samples.get(each.arg, "x"))
-        for call in calls
-        for each in call.keywords
-        if call.func.id == "answer" and each.arg
-    ]
-    assert ("create", True) in options
-    assert [each for each in options if not german("option", *each)] == []
+def importer_texts():
+    for path in sorted(_FOLDER.rglob("*.py")):
+        if not _WITHOUT_MESSAGES & {path.name, path.parent.name}:
+            yield from texts_in(ast.parse(path.read_text("utf-8")))
+    systems = (_FOLDER / "suggesting" / "systems.toml").read_text("utf-8")
+    yield from re.findall(r'(?:^name|\breason) = "(.+?)"', systems, re.MULTILINE)
+
+
+def test_every_text_of_the_importer_has_a_german_translation():
+    texts = set(importer_texts())
+    assert "ignore the column" in texts
+    assert texts - {*GERMAN.phrases} == set(), "add these to de_importer.toml"
+
+
+def test_every_translation_is_chosen_for_its_text_and_keeps_the_values():
+    for english, german in GERMAN.phrases.items():
+        values = [f"'line {at}'" for at in range(english.count("{}"))]
+        translated = GERMAN.message(english.format(*values))
+        assert translated.lower() == german.format(*values).lower()
+        assert all(value in translated for value in values)
 
 
 def test_every_column_has_a_german_name_of_its_own():
     columns = {name for kind in FILE_KINDS for name in kind.wanted.all}
-    names = {german("column", name) for name in columns}
+    names = {str(macros("upload_words", GERMAN).column(name)).strip() for name in columns}
     assert (len(names), names & columns) == (len(columns), set())
+    assert columns <= {*GERMAN.phrases}
 
 
-def test_german_cause_repeats_the_quoted_values():
-    text = "the item's code 'MUGG' does not exist; did you mean \"Ann's\" or 'MUGG'?"
-    assert "Betrifft: „MUGG“, „Ann&#39;s“ Einzel" in german("cause", Question("create", "", text))
-    assert "Betrifft: „MUGG“ Einzel" in german("cause", Question("status", "Ann's", text))
-
-
-def test_german_answers_depend_on_the_options_and_the_kind():
-    encoding = Answer("read it as Western European (Größe)", {"encoding": "cp1252"})
-    assert german("answer", encoding) == "Größe (cp1252)"
-    tracked = Answer("", {"statuses": {"Ja": "in"}})
-    assert german("answer", tracked) == "Importieren"
-    assert german("answer", tracked, kind="adjust") == "Zugang"
-
-
-def test_unknown_question_and_answer_fall_back_to_english():
-    assert german("cause", Question("new", "", "the cause")) == "The cause"
-    assert german("answer", Answer("do it", {"create": True, "new": 1})) == "Do it"
-
-
-def test_german_answer_says_that_each_line_counts_as_one_unit(calls):
-    labels = [getattr(call.args[0], "value", "") for call in calls if call.args]
-    (label,) = [each for each in labels if "one unit" in str(each)]
-    answer = Answer(label, {"columns": {"Serial": ""}})
-    assert german("answer", answer) == "Jede Zeile als ein Stück zählen"
+@pytest.mark.parametrize(
+    ("english", "german"),
+    [
+        (
+            "ignored 2 lines without a SKU (see line 3)",
+            "Ignoriert: 2 Zeilen ohne Artikelnummer (siehe Zeile 3)",
+        ),
+        ("use 'cup of tea and {0}'", "'cup of tea and {0}' verwenden"),
+        ('use "Ann\'s or line 3"', '"Ann\'s or line 3" verwenden'),
+        ("an unknown text of this or that kind", "An unknown text of this or that kind"),
+    ],
+)
+def test_nested_phrases_are_translated_but_cell_text_is_not(english, german):
+    assert GERMAN.message(english) == german

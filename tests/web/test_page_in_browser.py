@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -280,3 +281,38 @@ def test_time_of_a_count_is_in_the_time_zone_of_the_browser(shop, browser):
         page.get_by_label("Barcode or SKU").press_sequentially("MUG\n")
         expect(page.locator("#last .large")).to_have_text("1")
     assert shop.client.get_count(count).lines[0].expected == 0
+
+
+def test_foreign_file_with_lots_and_branches_is_confirmed_once_in_german(shop, page):
+    def upload(rows):
+        page.goto("/ui/files?lang=de")
+        page.locator("[name=kind][value=set]").check()
+        text = f"Tuote;Erä;Toimipiste;Jäljellä;<i>Huom\n{rows}"
+        file = {"name": "varasto.csv", "mimeType": "text/csv", "buffer": text.encode()}
+        page.locator("[type=file]").set_input_files(file)
+        page.locator("#upload button").click()
+
+    upload("TEE;L1;Oulu;4;<b>uusi</b>\nTEE;L2;Oulu;5;\nTEE;L1;Turku;2;\nSUOLA;L3;Oulu;paljon;\n")
+    expect(page.locator("#columns")).to_contain_text("<b>uusi</b>")
+    roles = {"Tuote": "sku", "Erä": "lot", "Toimipiste": "location", "Jäljellä": "on_hand"}
+    for heading, role in roles.items():
+        page.get_by_label(heading, exact=True).select_option(role)
+    page.locator("#columns button").click()
+    expect(page.locator("#decision")).to_contain_text("Oulu9")
+    expect(page.locator("#rejected")).to_contain_text("Die Menge 'paljon' ist keine Zahl")
+    expect(page.locator("#reading")).to_contain_text("wurden addiert")
+    for width in 360, 1440:
+        page.set_viewport_size({"width": width, "height": 900})
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+        if folder := os.environ.get("DISTINV_SCREENSHOTS"):
+            page.screenshot(path=f"{folder}/layout-{width}.png", full_page=True)
+    assert Axe().run(page).violations_count == 0
+    page.get_by_role("button", name="Gültige Zeilen buchen").click()
+    expect(page.locator("#booked")).to_be_visible()
+    assert [shop.client.level("TEE", location=at).on_hand for at in ("Oulu", "Turku")] == [9, 2]
+
+    upload("TEE;L2;Oulu;1;\nTEE;L4;Oulu;6;\n")
+    expect(page.locator("#decision")).to_contain_text("Oulu7")
+    page.get_by_text("gespeicherte Layout").click()
+    page.get_by_label("Erä", exact=True).select_option("ignore")
+    expect(page.get_by_role("button", name="Datei buchen")).to_be_disabled()

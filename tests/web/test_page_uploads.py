@@ -34,6 +34,11 @@ def anyio_backend():
     return jumping_clock("asyncio")
 
 
+@pytest.fixture(autouse=True)
+def no_saved_layouts(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+
+
 def multipart(content: bytes, name="stock.csv", kind="set") -> bytes:
     part = '--EDGE\r\nContent-Disposition: form-data; name="{}"{}\r\n\r\n'
     start = part.format("kind", "") + f"{kind}\r\n" + part.format("file", f'; filename="{name}"')
@@ -115,7 +120,7 @@ def browser(app):
 async def test_a_stock_list_is_previewed_booked_once_and_undone(browser, client):
     content = "Code,Stock,<i>Price\nMUG,9,4.50\nVASE,3,12.00\n"
     text = await browser.upload(content, name="<b>März.csv")
-    for shown in "<b>März.csv", "Ignored columns <i>Price", "New items VASE", "main 5 9 +4":
+    for shown in "<b>März.csv", "<i>Price Guessed 4.50 · 12.00", "New items VASE", "main 5 9 +4":
         assert shown in text
     assert await client.available("MUG") == 5
     book = browser.form("Book the file")
@@ -218,7 +223,7 @@ async def test_a_location_in_a_translated_answer_is_escaped_once(app, client):
     ("language", "question", "answer", "update", "book"),
     [
         ("en", "is the decimal mark?", "thousands", "Update the preview", "Book the file"),
-        ("de", "ist das Dezimalzeichen?", "Punkt", "Vorschau aktualisieren", "Datei buchen"),
+        ("de", "ist das Dezimalzeichen?", "Tausender", "Vorschau aktualisieren", "Datei buchen"),
     ],
 )
 async def test_questions_are_answered_on_the_page(
@@ -234,11 +239,27 @@ async def test_questions_are_answered_on_the_page(
 
 
 async def test_columns_can_be_reassigned_without_a_question(browser, client):
-    assert "Code → SKU" in await browser.upload("Code,Qty,Remark\nMUG,2,from Ann\n", "items")
+    assert "Remark Guessed from Ann" in await browser.upload(
+        "Code,Qty,Remark\nMUG,2,from Ann\n", "items"
+    )
     await browser.press("Read with these columns", **{"column-0": "sku", "column-2": "name"})
-    assert "Remark → Name" in browser.text
+    assert "Remark from Ann" in browser.text
     await browser.press("Book the file")
     assert (await client.get_item("MUG")).name == "from Ann"
+
+
+async def test_saved_layout_does_not_carry_a_title_to_another_location(browser, client):
+    for mugs, location in enumerate(("north", "south"), 1):
+        await client.put_location(location)
+        await browser.upload(f"Stock at {location}\nCode,Stock\nMUG,{mugs}\n")
+        await browser.press("Book the file")
+        assert (await client.level("MUG", location=location)).on_hand == mugs
+
+
+async def test_file_is_booked_even_if_its_layout_cannot_be_saved(browser, tmp_path):
+    (tmp_path / "distinv").touch()
+    await browser.upload("Code,Stock\nMUG,2\n")
+    assert "Booked: 1 line. Undo The layout was not saved" in await browser.press("Book the file")
 
 
 async def test_an_outdated_preview_cannot_be_booked(browser, client):
@@ -372,7 +393,7 @@ async def test_a_downloaded_stock_list_can_be_uploaded_again(browser, client, la
     await client.receive({"00417": 1125})
     await anyio.sleep(0.3)
     await browser.open("/ui/download?table=stock", accept_language=language)
-    assert "Lines to book 2 Book the file" in await browser.upload(browser.html)
+    assert "Lines to book 2 Total units: main 1,130 Book" in await browser.upload(browser.html)
 
 
 async def test_a_download_is_complete_or_fails(browser, monkeypatch):

@@ -181,7 +181,7 @@ def upload_items_and_stock(day, names, sold, in_shop):
     day.stock[in_shop, "shop"] = 4
     rows = [(*level, quantity, "1.25") for level, quantity in day.stock.items()]
     day.upload("Stock list", "stock.csv", [("Item code", "Location", "Stock", "Price"), *rows])
-    day.shows("#reading", "Price")
+    day.shows("#columns", "Price")
     day.look("stock-list-preview")
     day.button("Book the file").dblclick()
     day.shows("#booked", f"Booked: {len(rows):,} lines.")

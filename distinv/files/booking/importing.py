@@ -473,6 +473,7 @@ class Import:
             new_items=tuple(new[:ERRORS_KEPT]),
             new_locations=tuple(self.locations_to_create()),
             level_change_count=self.preview.changed,
+            totals=dict(self.preview.totals),
             largest_changes=tuple(changes),
             columns=self._table.meanings,
             layout=self._table.used_layout(self._units.in_units),

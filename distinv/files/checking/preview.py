@@ -46,6 +46,7 @@ class Preview:
         self._set: list[tuple[int, str, str, int, int]] = []
         """The largest changes of a `set` import, as (size, SKU, location, before, after)."""
         self._changed = 0
+        self.totals: defaultdict[str, int] = defaultdict(int)
 
     def unknown(self, rows: Iterable[ImportRow]) -> list[Key]:
         """Return the levels that must be loaded before these rows can be simulated."""
@@ -53,8 +54,7 @@ class Preview:
             return []
         if self._kind == "set":
             self._levels = {}
-        keys = dict.fromkeys(map(key_of, rows))
-        return [key for key in keys if key not in self._levels]
+        return [key for key in dict.fromkeys(map(key_of, rows)) if key not in self._levels]
 
     async def load(self, backend: Backend, keys: Sequence[Key]) -> None:
         for at in range(0, len(keys), LIMITS.lines_per_command):
@@ -93,6 +93,7 @@ class Preview:
             sku, location = key
             moved = self._moved[location]
             moved[sku] = moved.get(sku, 0) + change
+            self.totals[location] += change
             if self.needs_levels:
                 on_hand, free = self._levels.get(key, (0, 0))
                 self._levels[key] = on_hand, free + change
@@ -106,7 +107,9 @@ class Preview:
             change = row.quantity - on_hand
             if self._checks_stock and -change > free:
                 short.append(Shortage(row.sku, row.location, -change, free))
-            elif change:
+                continue
+            self.totals[row.location] += row.quantity
+            if change:
                 self._changed += 1
                 if abs(change) > least:
                     largest.append((abs(change), row.sku, row.location, on_hand, row.quantity))
@@ -134,11 +137,7 @@ class Preview:
         """
         if self._kind == "set":
             return tuple([LevelChange(*change[1:]) for change in self._set])
-        found = [
-            LevelChange(
-                *(each.sku, each.location, each.on_hand),
-                each.on_hand + self._moved[each.location][each.sku],
-            )
-            for each in levels
-        ]
-        return tuple([each for each in found if each.before != each.after])
+        moved = [(at, self._moved[at.location][at.sku]) for at in levels]
+        return tuple(
+            LevelChange(at.sku, at.location, at.on_hand, at.on_hand + by) for at, by in moved if by
+        )

@@ -79,7 +79,7 @@ def open_by_layout(
 
     The `options` override the layout, and `purpose` is included in the file's digest.
     """
-    layout = _overridden(layout, options, wanted.amount)
+    layout = overridden(layout, options, wanted.amount)
     _check_layout(layout, wanted, purpose.partition(" ")[0])
     options = evolve(
         options,
@@ -123,7 +123,7 @@ def open_by_layout(
     return table
 
 
-def _overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
+def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
     given, roles = options.columns or {}, dict(layout.columns)
     if isinstance(given, Sequence):
         given = dict(zip(labels_of([""] * len(given)), given, strict=True))

@@ -10,12 +10,12 @@ from importlib.resources import files
 from attrs import frozen
 
 from distinv.model import Item
+from distinv.web.page.phrases import translate
 
 _NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
 """Matches a quantity entered in a form. Only seven integer digits are allowed, so that a scanned
 barcode is not mistaken for a quantity.
 """
-_QUOTED = re.compile(r"""(?<!\w)(['"])(.{1,60}?)\1(?!\w)""")
 
 
 class FormError(Exception):
@@ -37,14 +37,16 @@ class Language:
     thousands: str
     texts: Mapping[str, str]
     """Translations, keyed by the English text."""
+    phrases: Mapping[str, str]
+    """Translations of the importer's texts, with `{}` for their variable parts."""
 
     def __call__(self, text: str, /, **values: object) -> str:
         return self.texts.get(text, text).format(**values)
 
-    def quoted_in(self, message: str, besides: str | None) -> str:
-        """List the first names and values that an English message quotes, except one."""
-        names = dict.fromkeys(found[2] for found in _QUOTED.finditer(message))
-        return ", ".join([self("“{name}”", name=name) for name in names if name != besides][:8])
+    def message(self, text: str) -> str:
+        """Translate a text of the importer, and start it with a capital letter."""
+        text = translate(text, self.phrases)
+        return text[:1].upper() + text[1:]
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
         """Format a quantity in the item's unit."""
@@ -82,11 +84,13 @@ class Language:
         return item.to_units(f"0{whole}.{decimals}0")
 
 
+def _catalog(name: str) -> dict[str, str]:
+    return tomllib.loads((files(__package__) / f"{name}.toml").read_text("utf-8"))
+
+
 LANGUAGES = {
-    "en": Language("en", ".", ",", {}),
-    "de": Language(
-        "de", ",", ".", tomllib.loads((files(__package__) / "de.toml").read_text("utf-8"))
-    ),
+    "en": Language("en", ".", ",", {}, {}),
+    "de": Language("de", ",", ".", _catalog("de"), _catalog("de_importer")),
 }
 
 

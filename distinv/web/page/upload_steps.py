@@ -14,13 +14,17 @@ import anyio.to_thread
 
 from distinv.api import query_builders
 from distinv.api.backend import backend_of
-from distinv.errors import AnswerNeeded, InvalidRequest, NotFound
+from distinv.errors import AnswerNeeded, InvalidRequest, NotFound, StorageError
 from distinv.files.booking.undo import undo_import
+from distinv.layout_review import save_layout
 from distinv.model import ImportReport
 from distinv.web.page.spreadsheets import separator_of
 from distinv.web.page.upload_store import UploadedFile
 from distinv.web.page.visit import Visit
 from distinv.web.temporary import StoredFile, temporary_path
+
+LAYOUTS_MAX = 200
+"""Number of saved layouts for each kind of import. The least recently used one is deleted."""
 
 
 async def preview(visit: Visit, upload: UploadedFile) -> None:
@@ -35,7 +39,7 @@ async def preview(visit: Visit, upload: UploadedFile) -> None:
     except AnswerNeeded as error:
         upload.questions = error.questions
     except (InvalidRequest, NotFound) as error:
-        upload.problem = str(error)
+        upload.problem = str(error).replace(f"{upload.review.folder}/", "")
     else:
         upload.was_booked_before = kind in ("receive", "adjust") and await _has_begun(visit, report)
         upload.report, upload.questions = report, report.questions
@@ -72,7 +76,19 @@ async def book(visit: Visit, upload: UploadedFile, *, as_new: bool) -> None:
         await preview(visit, upload)
         return
     upload.state, upload.report, upload.content, upload.questions = "booked", report, None, ()
+    if upload.answered or not upload.review.is_built_in:
+        await anyio.to_thread.run_sync(_save_layout, upload, report)
     await visit.catch_up(report.seq)
+
+
+def _save_layout(upload: UploadedFile, report: ImportReport) -> None:
+    assert report.layout is not None
+    try:
+        save_layout(report.layout, upload.review.path)
+        for path in upload.review.saved()[:-LAYOUTS_MAX]:
+            path.unlink(missing_ok=True)
+    except (StorageError, OSError):
+        upload.is_layout_lost = True
 
 
 async def undo(visit: Visit, upload: UploadedFile) -> None:
@@ -96,6 +112,9 @@ async def _import(visit: Visit, upload: UploadedFile, *, dry_run: bool) -> Impor
     with temporary_path(f"file{suffix}", upload.name) as path:
         rest = path.with_name("rejected.csv")
         await anyio.to_thread.run_sync(_copy, upload.content, path)
+        if upload.review.layout is None:
+            locations = [each.name for each in await visit.client.list_locations()]
+            await anyio.to_thread.run_sync(upload.review.open, path, locations)
         report = await visit.client.import_file(
             path,
             import_id=upload.import_id,

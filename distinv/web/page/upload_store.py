@@ -12,6 +12,7 @@ from typing import Any, Literal
 
 import anyio
 
+from distinv.layout_review import LayoutReview, config_folder
 from distinv.model import Answer, ImportReport, Question, UndoReport
 from distinv.web.page.language import Language
 from distinv.web.problems import RequestError
@@ -38,9 +39,9 @@ class UploadedFile:
         """The file, until it is booked."""
         self.rejected: StoredFile | None = None
         """The rejected lines of the latest preview or booking."""
-        self.kind = kind
-        """The arguments `kind` and `count` that the visitor chose."""
-        self.answered: list[tuple[Question, Answer]] = []
+        self.restart(kind)
+        self.is_layout_lost = False
+        """Whether the confirmed layout could not be saved."""
         self.state: Literal["preview", "begun", "booked", "undone"] = "preview"
         self.revision = 0
         """Number of changes so far. A form acts only on the revision that it showed."""
@@ -59,13 +60,15 @@ class UploadedFile:
         self.lock = anyio.Lock()
         self.changed_s = anyio.current_time()
 
+    def restart(self, kind: dict[str, Any]) -> None:
+        """Forget all choices. `kind` holds the arguments `kind` and `count` of `import_file`."""
+        # Visitors have a folder of their own, so that they cannot change a scheduled import.
+        self.review = LayoutReview(kind, config_folder() / "layouts" / "page")
+        self.answered: list[tuple[Question, Answer]] = []
+
     @property
     def options(self) -> dict[str, Any]:
-        """The keyword arguments of `import_file` that follow from the visitor's choices."""
-        options = self.kind
-        for _, answer in self.answered:
-            options = answer.added_to(options)
-        return options
+        return self.review.arguments
 
     @property
     def size(self) -> int:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import secrets
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager, suppress
-from itertools import islice
 from typing import Any
 
 from starlette.responses import Response
 
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.files.orders.booking import RECORDS_CANCELLATIONS
+from distinv.files.parsing.cells import COLUMNS_MAX
 from distinv.files.reading.import_rows import FILE_KINDS
-from distinv.model import Answer, Count, Question
+from distinv.model import Count
 from distinv.web.bodies import FILE_BYTES_MAX
 from distinv.web.guards import ConcurrencyLimit
 from distinv.web.page import upload_steps
@@ -30,7 +30,6 @@ OWNER_COOKIE = "distinv-uploads"
 IMPORTS_MAX = 4
 """Maximum number of files that are being received, previewed, booked or undone at the same time."""
 QUESTIONS_SHOWN = 30
-COLUMNS_SHOWN = 100
 _NAME_CHARS_MAX = 100
 _RIGHTS = {kind.name: kind.right for kind in FILE_KINDS}
 
@@ -41,7 +40,7 @@ def routes() -> list[PageRoute]:
         PageRoute("GET", "/ui/files", views.files, "files", rights),
         PageRoute("POST", "/ui/files", views.receive, "files", reads_body=True),
         PageRoute("GET", "/ui/upload", views.show, "files"),
-        PageRoute("POST", "/ui/upload", views.change, "files", fields_max=COLUMNS_SHOWN + 2),
+        PageRoute("POST", "/ui/upload", views.change, "files", fields_max=COLUMNS_MAX + 4),
         PageRoute("GET", "/ui/rejected-lines", views.rejected_lines),
     ]
 
@@ -178,36 +177,22 @@ async def _step(visit: Visit, upload: UploadedFile, action: str) -> None:
     if action == "undo":
         return await upload_steps.undo(visit, upload)
     if action == "restart":
-        upload.kind, upload.answered = _chosen_kind(visit), []
+        upload.restart(_chosen_kind(visit))
     elif action == "answer":
-        upload.answered += [
-            (question, answer)
-            for asked, question in enumerate(upload.questions)
-            for given, answer in enumerate(question.answers)
-            if visit.form.get(f"answer-{asked}") == str(given)
-        ]
-    elif action == "columns":
-        for number, (heading, old) in enumerate(_columns(upload).items()):
-            new = visit.form.get(f"column-{number}", "")
-            if new != old and new in ("", *_meanings(upload)):
-                label = f"read it as {new.replace('_', ' ')}" if new else "ignore the column"
-                answer = Answer(label, {"columns": {heading: new}})
-                upload.answered.append((Question("column", heading, ""), answer))
+        for asked, question in enumerate(upload.questions):
+            for given, answer in enumerate(question.answers):
+                if visit.form.get(f"answer-{asked}") == str(given):
+                    upload.answered.append((question, answer))
+                    upload.review.change(answer.options)
+    elif action == "columns" and (layout := upload.review.layout):
+        roles = {
+            heading: new
+            for number, (heading, old) in enumerate(layout.columns.items())
+            if (new := visit.form.get(f"column-{number}", old)) != old
+        }
+        location, scans = visit.form.get("location") or None, "scans" in visit.form
+        upload.review.change({"columns": roles, "location": location, "scans": scans})
     return await upload_steps.preview(visit, upload)
-
-
-def _columns(upload: UploadedFile) -> dict[str, str]:
-    """Return the headings that the visitor can reassign, each with its meaning or ""."""
-    report = upload.report
-    if report is None or not report.columns or isinstance(upload.options.get("columns"), list):
-        return {}
-    columns = {**report.columns, **dict.fromkeys(report.unused_columns, "")}
-    return dict(islice(columns.items(), COLUMNS_SHOWN))
-
-
-def _meanings(upload: UploadedFile) -> tuple[str, ...]:
-    wanted = {kind.name: kind.wanted for kind in FILE_KINDS}.get(upload.options["kind"])
-    return ("sku", "on_hand") if wanted is None else wanted.all
 
 
 async def _render(visit: Visit, upload: UploadedFile) -> Response:
@@ -216,8 +201,6 @@ async def _render(visit: Visit, upload: UploadedFile) -> Response:
         "upload",
         upload=upload,
         questions=upload.questions[:QUESTIONS_SHOWN],
-        columns=_columns(upload),
-        meanings=_meanings(upload),
         has_cancellations=upload.report and RECORDS_CANCELLATIONS in upload.report.notes,
         **choices,
     )

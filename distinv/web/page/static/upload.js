@@ -7,3 +7,10 @@ document.addEventListener("submit", (event) => {
   notice.hidden = false;
 });
 addEventListener("pageshow", () => (byId("working").hidden = true));
+
+// The preview no longer shows what the visitor has chosen, so it must not be booked.
+byId("columns")?.addEventListener("change", () => {
+  const outdated = "#decision [value=book] ~ button, #questions button";
+  for (const button of document.querySelectorAll(outdated)) button.disabled = true;
+  byId("columns").querySelector("button").classList.remove("plain");
+});

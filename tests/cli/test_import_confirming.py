@@ -1,0 +1,97 @@
+"""`distinv import` confirms a layout at a terminal, saves it, and never prompts elsewhere."""
+
+from __future__ import annotations
+
+import os
+import pty
+import subprocess
+import sys
+from contextlib import suppress
+
+import pytest
+
+FOREIGN = "Tuote;Erä;Toimipiste;Jäljellä;Huom\n"
+
+
+@pytest.fixture
+def file(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    return tmp_path / "stock.csv"
+
+
+@pytest.fixture
+def unattended(shop, file):
+    return lambda *options: shop("import", str(file), "--kind", "set", *options)
+
+
+@pytest.fixture
+def at_terminal(one_server, file):
+    """Return a function that imports the file, types lines and then Ctrl+D."""
+
+    def run(*lines):
+        ours, theirs = pty.openpty()
+        command = [sys.executable, "-m", "distinv", "import", file, "--kind", "set"]
+        with subprocess.Popen(
+            [*command, *one_server.client_arguments], stdin=theirs, stdout=theirs, stderr=theirs
+        ) as process:
+            os.close(theirs)
+            os.write(ours, "\n".join([*lines, "\x04"]).encode())
+            shown = b""
+            with suppress(OSError):
+                while part := os.read(ours, 4096):
+                    shown += part
+        os.close(ours)
+        return process.returncode, shown.decode()
+
+    return run
+
+
+def on_hand(shop, sku, location="main"):
+    return shop("level", sku, "--location", location, "--json").json["on_hand"]
+
+
+def test_foreign_file_with_lots_and_branches_is_confirmed_once(shop, file, at_terminal, unattended):
+    file.write_text(FOREIGN + "tee;L1;Oulu;400;[b]\x1b[5m\ntee;L2;Oulu;1.000;\ntee;L1;Turku;2;\n")
+    roles = "1=sku", "2=batch", "2=lot", "3=location", "4=on_hand"
+    status, shown = at_terminal("y", *roles, "a1", "y")
+    assert status == 0, shown
+    for text in "Oulu | Turku", "[b]\ufffd[5m", "Choose one of these roles", "1400", "total units":
+        assert text in shown
+    assert [on_hand(shop, "tee", at) for at in ("Oulu", "Turku")] == [1400, 2]
+    file.write_text(FOREIGN + "tee;L1;Oulu;3;\ntee;L3;Oulu;2.000;\n")
+    assert (at_terminal()[0], on_hand(shop, "tee", "Oulu")) == (0, 2003)
+    file.write_text(FOREIGN + "tee;L1;Oulu;7;\n")
+    assert (unattended("--no-guess").status, on_hand(shop, "tee", "Oulu")) == (0, 7)
+
+
+def test_unconfirmed_layout_is_neither_booked_nor_saved(shop, file, at_terminal, unattended):
+    file.write_text("Code,Stock\nkahvi,4\n")
+    assert (at_terminal()[0], unattended("--no-guess").status) == (2, 2)
+    assert shop("level", "kahvi").status != 0
+    assert unattended().err.count("guessed the roles") == 1
+    assert on_hand(shop, "kahvi") == 4
+
+
+def test_chosen_location_is_not_assumed_for_the_next_file(shop, file, at_terminal, unattended):
+    file.write_text("Code,Stock\nsuola,4\n")
+    assert at_terminal("location=Vaasa", "y")[0] == 0
+    file.write_text("Code,Stock\nsuola,6\n")
+    assert (unattended().status, on_hand(shop, "suola", "Vaasa")) == (2, 4)
+    (layout,) = file.parent.rglob("*.toml")
+    assert (unattended("--layout", str(layout)).status, on_hand(shop, "suola", "Vaasa")) == (0, 6)
+
+
+def test_remember_keeps_the_encoding_and_the_decimal_mark(shop, file, unattended):
+    first = "--encoding", "koi8-r", "--decimal", ",", "--map", "Что=sku", "--map", "Есть=on_hand"
+    for thousands, options in (1, first), (2, ()):
+        file.write_text(f"Что;Есть\nсахар;{thousands}.000\n", "koi8-r")
+        assert unattended("--remember", "a/b", *options).status == 0
+        assert on_hand(shop, "сахар") == thousands * 1000
+
+
+def test_mapping_of_an_earlier_release_still_allows_new_columns(shop, file, unattended):
+    (folder := file.parent / "distinv").mkdir()
+    (folder / "columns.json").write_text('{"erp": {"Ding": "sku", "Zahl": "on_hand"}}')
+    for units, text in enumerate(["Ding,Zahl\nriisi,1\n", "Ding,Zahl,Price\nriisi,2,3.50\n"], 1):
+        file.write_text(text)
+        assert (unattended("--remember", "erp").status, on_hand(shop, "riisi")) == (0, units)
