@@ -93,6 +93,9 @@ class LayoutReview:
                 continue
             if self.path in saved:
                 self.layout = evolve(Layout.load(self.path), sheet=sheet)
+                if not (self.guesses or self.layout.grouped):
+                    # Files from any source, including exports, have distinv's own headings.
+                    self.layout = evolve(self.layout, in_units=None, decimal=None)
                 self.change({"columns": self.options.get("columns") or {}})
                 self.is_saved, self.guesses = True, set()
                 return

@@ -262,6 +262,20 @@ async def test_file_is_booked_even_if_its_layout_cannot_be_saved(browser, tmp_pa
     assert "Booked: 1 line. Undo The layout was not saved" in await browser.press("Book the file")
 
 
+async def test_line_with_only_a_location_is_asked_about(browser, client):
+    await client.put_location("north")
+    assert "names the location" in await browser.upload("Code,Stock\nnorth,\nMUG,2\n")
+    await browser.press("Update the preview", **browser.choice("Book every line"))
+    assert "Booked: 1 line." in await browser.press("Book the file")
+
+
+async def test_decimal_mark_is_not_reused_for_standard_headings(browser):
+    await browser.upload('sku,on_hand\nMUG,"1,250"\n')
+    await browser.press("Update the preview", **browser.choice("thousands"))
+    await browser.press("Book the file")
+    assert "is the decimal mark?" in await browser.upload('sku,on_hand\nMUG,"2,000"\n')
+
+
 async def test_an_outdated_preview_cannot_be_booked(browser, client):
     await browser.upload("sku,quantity\nMUG,2\n", "receive")
     book = browser.form("Book the file")

@@ -199,7 +199,7 @@ def upload_orders_while_the_leader_fails(day, sales):
     day.upload("Orders", "orders.csv", rows)
     day.shows("#questions", "Left with a neighbour")
     day.look("orders-question")
-    day.page.locator("#questions").get_by_role("radio").first.check()
+    day.page.locator("#questions").get_by_role("radio", name="as sold").check()
     day.button("Update the preview").click()
     day.shows("#statuses tr:has-text('neighbour')", "Sold")
     day.look("orders-preview")

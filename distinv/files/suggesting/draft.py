@@ -46,7 +46,7 @@ def draft(
 ) -> Draft:
     """Suggest a layout. `reading` holds `ReadingOptions`.
 
-    Raises InvalidRequest for an unreadable file, and AnswerNeeded for its encoding or sheet.
+    Raises InvalidRequest for an unreadable file, and AnswerNeeded if roles cannot settle a doubt.
     """
     wanted = COUNTED if kind == "count" else kind_of(kind, None).wanted
     check_options(options := ReadingOptions(**reading))
@@ -56,7 +56,7 @@ def draft(
         if table.is_json or table.has_scans or table.columns.satisfies(wanted):
             deque(table.rows(), 0)
     except AnswerNeeded as error:
-        if error.questions[0].kind == "encoding":
+        if error.questions[0].kind in ("encoding", "location"):
             raise
         doubts = first_roles([each for each in error.questions if each.kind != "missing_column"])
     layout = table.used_layout(in_units)
