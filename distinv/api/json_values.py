@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 from collections.abc import AsyncIterator, Iterator, Mapping
 from datetime import datetime
 from functools import cache
@@ -10,7 +11,6 @@ from inspect import signature
 from typing import Any
 
 import attrs
-import msgspec
 
 from distinv import errors
 from distinv.api.cursors import encode_cursor
@@ -25,8 +25,6 @@ In JSON, such a field is accompanied by `NAME_str`, which has the ids as decimal
 
 _SCALARS = frozenset({str, int, bool, type(None)})
 _signature = cache(signature)
-_encode = msgspec.json.Encoder(enc_hook=dict).encode
-"""JSON encoder. msgspec handles attrs classes itself; the hook converts other mappings to dicts."""
 
 
 def to_json(value: object) -> Any:
@@ -41,12 +39,15 @@ def to_json(value: object) -> Any:
     Raises:
         TypeError: The value contains an object that has no JSON form.
     """
-    return msgspec.json.decode(as_json(value))
+    return json.loads(as_json(value))
 
 
 def as_json(value: object) -> bytes:
     """Like `to_json`, but return the encoded JSON."""
-    return _encode(_encodable(value))
+    import msgspec  # The command line starts without it.
+
+    # msgspec handles attrs classes itself, and the hook converts other mappings to dicts.
+    return msgspec.json.encode(_encodable(value), enc_hook=dict)
 
 
 def _encodable(value: Any) -> Any:
