@@ -242,6 +242,7 @@ class Node(Replica):
 
     def _collect_election_actions(self) -> None:
         self.election_adapter.was_called = False
+        self.election_failure = self.election_adapter.failure
         for effect in self.election_adapter.take_effects():
             nominates = isinstance(effect, Send) and isinstance(effect.message, NominateHint)
             if not (nominates and isinstance(self.role, Candidate)):

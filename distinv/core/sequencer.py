@@ -62,6 +62,8 @@ class Sequencer(ABC):
     """The members of all active voter sets, in ascending order. May include this server."""
     uses_plugins = False
     """Whether the servers need an election and a multicast."""
+    election_failure = ""
+    """The reason why the running election plugin has failed, or ""."""
     owns_log = False
     """Whether only leaders write the log. Other programs can write to a shared log."""
     multicast = ""

@@ -18,7 +18,6 @@ from random import Random
 from typing import Any
 
 from distinv.core import events
-from distinv.core.node import Node
 from distinv.election.api import ElectionContext, ElectionFactory
 from distinv.errors import PluginError
 from distinv.multicast.api import MulticastContext
@@ -50,8 +49,8 @@ class RunningPlugins:
     def failures(self) -> tuple[str, ...]:
         """Return a message for each running election, discovery or observer that has failed."""
         node, found = self._context.node, self._context.settings.plugin_failures()
-        if isinstance(node, Node) and node.election_adapter.failure:
-            found.append(f"the {node.election_adapter.failure:.300}")
+        if node.election_failure:
+            found.append(f"the {node.election_failure:.300}")
         return tuple(found)
 
     def try_out(self, kind: str, name: str) -> str:
