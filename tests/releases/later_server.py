@@ -58,10 +58,13 @@ def record_new_kinds() -> None:
         kind = kind if kind in kept else kind + NEW
         lines = [(*(*line, 0, 0)[:9], 7) for line in lines]  # The store omits trailing zeros.
         transaction.effects.append(
-            (kind, about, lines, item, location, subject or history.NewSubject(), 7)
+            (kind, about, lines, item, location, subject or history.NewSubject(), (), None, 7)
         )
 
-    Transaction.record = record_as_new
+    def annotate(transaction, recounts, is_return=None) -> None:
+        transaction.effects[-1] = (*transaction.effects[-1][:6], recounts, is_return, 7)
+
+    Transaction.record, Transaction.annotate = record_as_new, annotate
 
 
 if __name__ == "__main__":
