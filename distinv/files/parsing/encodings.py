@@ -253,6 +253,8 @@ def _decoded(sample: bytes, encoding: str) -> str:
 def _scores(sample: bytes) -> dict[str, float]:
     """Return chardet's confidence in each encoding, if it is installed."""
     words = b" ".join([at for at in re.split(rb'[\n\t;,"]', sample) if not at.isascii()])
+    if not words:
+        return {}
     with suppress(ImportError, TypeError):  # Older versions lack these options.
         from chardet import detect_all
 

@@ -156,7 +156,7 @@ TARGETS = (
     Target(
         "workbooks",
         "xlsx, xlsb, xls and ods files to import",
-        ("files.workbook_loader.load_untrusted",),
+        ("files.parsing.workbook_loader.load_untrusted",),
         lambda seed: Files(seed, as_workbooks=True),
         per_seed=50,
         cost=50,
