@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import socket
+import threading
+from collections.abc import Iterator
 from threading import Event
 
 import anyio
@@ -14,7 +16,7 @@ pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture
-def name_server(monkeypatch: pytest.MonkeyPatch) -> Event:
+def name_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Event]:
     """Fake DNS that resolves `s1`, fails for `s2`, and blocks on `slow` until the event is set."""
     awake = Event()
 
@@ -26,7 +28,11 @@ def name_server(monkeypatch: pytest.MonkeyPatch) -> Event:
         return [(0, 0, 0, "", ("10.0.0.1", 0)), (0, 0, 0, "", ("10.0.0.1", 0))]
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    return awake
+    earlier = set(threading.enumerate())
+    yield awake
+    awake.set()
+    for lookup in set(threading.enumerate()) - earlier:
+        lookup.join(10)  # A thread that starts late must not reach the real DNS.
 
 
 async def test_resolve_returns_deduplicated_addresses(name_server: Event) -> None:

@@ -153,15 +153,18 @@ def test_scans_are_counted_exactly_once_on_a_bad_network(shop, page):
 
 def test_item_is_created_with_a_scanner_during_a_stocktake(shop, page):
     page.goto(f"/ui/stocktake?id={shop.client.open_count().id}")
+    expect(page.locator("input:focus")).to_be_visible()
     page.keyboard.type("5012345678900\n")
     page.get_by_role("link", name="Assign to an item").click()
     page.get_by_role("link", name="Create an item").click()
     page.wait_for_url("**/new-item?*")
+    expect(page.locator("input:focus")).to_be_visible()  # Autofocus can follow the load event.
     page.keyboard.type("VASE\nVase")
     page.get_by_label("Barcodes").focus()
     scan_with_tab_key(page, "BOX-1", "BOX-2")
     page.get_by_role("button", name="Save").click()
     page.wait_for_url("**/stocktake?*")
+    expect(page.locator("input:focus")).to_be_visible()
     page.keyboard.press("Enter")
     expect(page.locator("#last")).to_contain_text("1 Vase")
     assert shop.client.get_item("VASE").barcodes == ("5012345678900", "BOX-1", "BOX-2")
