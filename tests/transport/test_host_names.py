@@ -32,7 +32,8 @@ def name_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Event]:
     yield awake
     awake.set()
     for lookup in set(threading.enumerate()) - earlier:
-        lookup.join(10)  # A thread that starts late must not reach the real DNS.
+        if lookup.name.startswith("resolve "):
+            lookup.join(10)  # A thread that starts late must not reach the real DNS.
 
 
 async def test_resolve_returns_deduplicated_addresses(name_server: Event) -> None:
