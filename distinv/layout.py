@@ -30,7 +30,7 @@ Meaning: TypeAlias = Literal[
     "refund",
     "charge",
 ]
-"""What a word says about a line of an order. The line's other words and its sign count too."""
+"""The meaning of a word in an order line. The line's other words and its sign count too."""
 
 
 @frozen(kw_only=True)

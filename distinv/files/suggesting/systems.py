@@ -58,7 +58,7 @@ class System:
     skip: Sequence[Mapping[str, Any]] = ()
     """Rules like `SkipRule`, by column name. Only those with `items` apply to a list of items."""
     source: str = ""
-    """What the format was checked against. Without a source, it is only a suggestion."""
+    """The source that confirms the format. Without one, the format is only a suggestion."""
 
     def rules(self, labels: Mapping[str, Sequence[str]], *, has_amount: bool) -> Iterator[SkipRule]:
         """Yield the rules for a file. `labels` holds its headings for each column."""
