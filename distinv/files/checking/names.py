@@ -15,7 +15,7 @@ from distinv.errors import (
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import clean, describe_damage, folded, is_blank, is_total
 from distinv.files.reading.table import Table
-from distinv.files.reading.words import NO, YES
+from distinv.files.words import NO, YES
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import MAIN, Answer, Location, Question
 

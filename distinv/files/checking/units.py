@@ -12,7 +12,7 @@ from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.cell_formats import ParsedNumber
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
-from distinv.files.reading.words import PACKS, PIECES
+from distinv.files.words import PACKS, PIECES
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import Question

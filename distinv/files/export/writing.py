@@ -15,7 +15,7 @@ from typing import Any, Literal, TextIO, TypeAlias
 from distinv._util.durable import sync_descriptor
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
-from distinv.files.reading.words import MONTHS, NO, YES
+from distinv.files.words import MONTHS, NO, YES
 
 WrittenFormat: TypeAlias = Literal["csv", "jsonl", "xlsx"]
 

@@ -32,8 +32,7 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import ImportRow, NothingToDo
-from distinv.files.reading.status_words import is_cancellation, status_key
-from distinv.files.reading.words import TOTALS
+from distinv.files.words import TOTALS, is_cancellation, status_key
 from distinv.inventory.protocol.commands import (
     NO_METADATA,
     Adjust,

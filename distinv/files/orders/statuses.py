@@ -14,9 +14,8 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
-from distinv.files.reading.status_words import flag_key, is_cancellation, scope_of, status_key
 from distinv.files.reading.table import Table
-from distinv.files.reading.words import NO, YES
+from distinv.files.words import NO, YES, flag_key, is_cancellation, scope_of, status_key
 from distinv.layout import Meaning
 from distinv.model import Question, StatusCount, StatusMeaning
 

@@ -16,7 +16,7 @@ import msgspec
 
 from distinv.errors import InvalidQuantity
 from distinv.files.questions import UnclearQuantity, answer
-from distinv.files.reading.words import MONTHS, PIECES, TOTALS
+from distinv.files.words import MONTHS, PIECES, TOTALS
 from distinv.model import Question
 
 # --- text -------------------------------------------------------------------------------------

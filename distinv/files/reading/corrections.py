@@ -10,7 +10,7 @@ from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.columns import Wanted, ignore
-from distinv.files.reading.words import NO, YES
+from distinv.files.words import NO, YES
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
 from distinv.model import Question

@@ -15,7 +15,7 @@ from distinv.files.reading.cell_formats import is_total, total_of
 from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Row, Table
-from distinv.files.reading.words import FRACTIONAL_UNITS, PIECES
+from distinv.files.words import FRACTIONAL_UNITS, PIECES
 from distinv.layout import IGNORE
 from distinv.model import MAIN, Question
 

@@ -14,10 +14,10 @@ from attrs import evolve, frozen
 from distinv.errors import AnswerNeeded
 from distinv.files.reading.import_rows import COUNTED, kind_of
 from distinv.files.reading.opening import check_options
-from distinv.files.reading.status_words import flag_key, status_key
 from distinv.files.reading.table import ReadingOptions
 from distinv.files.suggesting.detection import open_table
 from distinv.files.suggesting.guessed_table import first_roles
+from distinv.files.words import flag_key, status_key
 from distinv.layout import IGNORE, Layout
 
 SAMPLES = 3

@@ -18,13 +18,13 @@ from distinv.files.reading.cell_formats import folded, is_blank, is_total, numbe
 from distinv.files.reading.columns import heading_of, ignore, label_of
 from distinv.files.reading.corrections import flag_of, is_negative
 from distinv.files.reading.table import RowReader, Table
-from distinv.files.reading.words import PACKS, PIECES, STOCKLESS
 from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.topics import Topic, topic_of, words_in
+from distinv.files.words import PACKS, PIECES, STOCKLESS
 from distinv.model import MAIN, Question
 
 CHUNK_ROWS = 1_000

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from distinv.files.reading.columns import HEADING_CHARS, heading_of
-from distinv.files.reading.words import PIECES, words_of
+from distinv.files.words import PIECES, words_of
 
 _QUALIFIER = re.compile(r"[(\[]\s*([^\W\d_]+)\.?\s*[)\]]")
 

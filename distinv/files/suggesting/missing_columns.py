@@ -10,11 +10,11 @@ from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
 from distinv.files.reading.columns import Columns, Wanted, heading_of, label_of
 from distinv.files.reading.corrections import flag_of
-from distinv.files.reading.words import words_of
 from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.topics import topic_of
+from distinv.files.words import words_of
 from distinv.model import Answer, Question
 
 DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?)(?:$|[ T])")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from distinv.files.reading.status_words import flag_key, status_key
+from distinv.files.words import flag_key, status_key
 from distinv.layout import Meaning
 
 _WORDS: dict[Meaning, str] = {

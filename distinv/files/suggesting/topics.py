@@ -7,8 +7,8 @@ from functools import lru_cache
 from typing import Literal, TypeAlias
 
 from distinv.files.reading.columns import HEADING_CHARS, heading_of
-from distinv.files.reading.words import PACKS, words_of
 from distinv.files.suggesting.headings import LOTS, matches
+from distinv.files.words import PACKS, words_of
 
 Topic: TypeAlias = Literal[
     "place", "money", "other", "reversal", "status", "tracking", "count", "pack", "outflow",

@@ -1,0 +1,93 @@
+"""The spellings of cell values that all stages share. None of them gives a column its role."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from functools import lru_cache
+from typing import Literal
+
+
+def words_of(text: str) -> frozenset[str]:
+    """Split `text` at whitespace into a set of words."""
+    return frozenset(text.split())
+
+
+MONTHS = words_of(
+    """jan janv feb févr fév mar mär mrz mars apr avr abr may mai mag jun juin giu jul juil lug aug
+    août ago sep sept set oct okt ott nov dec dez déc dic gen ene"""
+)
+"""Month names as spreadsheets abbreviate them."""
+
+YES = words_of("yes true ja wahr oui vrai si sí sì verdadero vero 1")
+NO = words_of("no false nein falsch non faux falso 0")
+
+FRACTIONAL_UNITS = words_of(
+    "kg kgs kilogram kilo g gr gram l lt ltr liter litre litro m meter metre metro lb lbs"
+)
+"""Units in which fractional quantities are common."""
+
+PIECES = words_of(
+    """pcs pc piece pieces x ea each unit units count nos no c62 stk stck st stück stueck pièces
+    pièce pce pz pza ud uds szt stuks styck ks db qty"""
+)
+"""Units that simply mean "pieces"."""
+
+PACKS = words_of(
+    """box boxes carton cartons ctn case cases pack packs pallet dozen doz pair pairs set bundle
+    karton kartons kiste kisten palette paletten packung vpe dutzend paar boîte paquet caja"""
+)
+"""Packaging units that contain an unknown number of pieces."""
+
+TOTALS = frozenset(
+    (
+        *("total", "totals", "grand total", "subtotal", "sub total", "sum", "total général"),
+        *("summe", "gesamt", "gesamtsumme", "zwischensumme", "insgesamt", "somme", "sous-total"),
+        *("totale", "suma", "totaal", "razem", "soma", "subtotale", "totalt", "gesamtbestand"),
+    )
+)
+
+STOCKLESS = words_of(
+    """service services noninventory nonstock nonstocked nottracked untracked unlimited digital
+    virtual download dienstleistung servicio servizio dienst prestation usluga"""
+)
+"""Types of products whose stock is not tracked, without accents."""
+
+_CANCELLATIONS = ("cancellation", "storno", "stornierung", "annulation")
+_AGENT = re.compile(r" (?:by|durch|vom|von|par|por|da|dal|door) .*")
+_FLAG = re.compile(
+    r"^(?:(?:is|was|order|line|item|date) )+|(?: (?:at|on|am|le|el|il|op|date|datum|flag))+$"
+)
+
+
+@lru_cache(2_048)
+def _words_of(text: str) -> str:
+    """Return the text in lower case, without accents and with one space between its words."""
+    text = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", unicodedata.normalize("NFKD", text))
+    letters = "".join([char for char in text if not unicodedata.combining(char)])
+    return " ".join(re.findall(r"[^\W_]+", letters.casefold().replace("ł", "l")))
+
+
+def status_key(text: str) -> str:
+    """Only a whole status counts, because "cancellation refused" is not a cancellation."""
+    words = _words_of(text[:200]).removeprefix("wc ")
+    return _AGENT.sub("", words).replace(" ", "")
+
+
+def is_cancellation(text: str) -> bool:
+    """Return whether a word for "cancelled" can also be the type of a line that undoes another."""
+    return _words_of(text[:200]).endswith(_CANCELLATIONS)
+
+
+def flag_key(heading: str) -> str:
+    """Return the key for a yes or a date under a heading such as `Refunded at`."""
+    return status_key(_FLAG.sub("", _words_of(heading[:200])))
+
+
+def scope_of(heading: str) -> Literal["line", "order"] | None:
+    """Return whether a column describes one line or the whole order, if its heading says so."""
+    words = _words_of(heading[:200])
+    if re.search(r"line|item|position|artikel|ligne|linea|riga", words.replace("online", "")):
+        return "line"
+    order = r"order|financial|payment|bestell|auftrag|zahlung|commande|pedido|ordine"
+    return "order" if re.search(order, words) else None
