@@ -562,10 +562,8 @@ class ImportReport:
     """The layout by which the file was read. Pass it to later imports of such files."""
     unconfirmed: tuple[str, ...] = ()
     """Headings of the columns whose role, or whose being ignored, was a guess."""
-    totals: Mapping[str, int] = field(factory=dict, hash=False)
-    """For each location, the sum of a stock list's quantities, or else the expected net change.
-    Each item counts in its smallest unit.
-    """
+    totals: Mapping[str, Mapping[str, Decimal]] = field(factory=dict, hash=False)
+    """By location and unit, the sum of a stock list's quantities, or else the net change."""
     outcome: Literal["applied", "partial", "rejected", "unchanged", "previewed"] = field(init=False)
     """Summary of the run. It is `rejected` if lines were rejected and this run applied none, and
     `partial` if it applied others. Without rejected lines, it is `applied`, `previewed` for a dry

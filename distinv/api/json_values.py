@@ -6,6 +6,7 @@ import dataclasses
 import json
 from collections.abc import AsyncIterator, Iterator, Mapping
 from datetime import datetime
+from decimal import Decimal
 from functools import cache
 from inspect import signature
 from typing import Any
@@ -111,7 +112,7 @@ def plain(value: Any) -> Any:
         return sorted(value)
     if isinstance(value, datetime):
         return value.isoformat()
-    return value
+    return str(value) if kind is Decimal else value
 
 
 def plain_error(error: DistinvError) -> dict[str, Any]:

@@ -9,6 +9,7 @@ import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
+from pathlib import Path
 from typing import Literal
 from uuid import UUID
 
@@ -176,13 +177,13 @@ class AsyncInventory(AsyncMethods):
             PermissionDenied: The credential does not permit this kind of import.
         """
         from distinv.files import import_export
+        from distinv.files.booking.importing import RunOptions
         from distinv.files.reading import table  # `files` is loaded on first use.
 
         return await import_export.import_file(
             self._backend,
-            path,
-            kind=kind,
-            options=table.ReadingOptions(
+            Path(path),
+            table.ReadingOptions(
                 format=format,
                 columns=columns,
                 encoding=encoding,
@@ -199,14 +200,17 @@ class AsyncInventory(AsyncMethods):
                 after_undo=after_undo,
                 guess=guess,
             ),
-            layout=layout,
-            import_id=text_id(import_id),
-            on_error=on_error,
-            dry_run=dry_run,
-            progress=progress,
-            in_units=in_units,
-            count=count,
-            refused_to=refused_to,
+            RunOptions(
+                kind=kind,
+                layout=layout,
+                import_id=text_id(import_id),
+                on_error=on_error,
+                dry_run=dry_run,
+                progress=progress,
+                in_units=in_units,
+                count=count,
+                refused_to=refused_to,
+            ),
         )
 
     async def undo_import(self, import_id: str | UUID, *, dry_run: bool = False) -> UndoReport:

@@ -237,8 +237,9 @@ def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> I
 
     def show(preview: ImportReport) -> None:
         _show(preview)
-        if preview.totals:
-            print_table(("location", "total units"), [*preview.totals.items()])
+        totals = preview.totals
+        if rows := [(at, f"{totals[at][unit]:f}", unit) for at in totals for unit in totals[at]]:
+            print_table(("location", "total units", "unit"), rows)
         say(_summary(preview))
 
     given = {

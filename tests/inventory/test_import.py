@@ -12,7 +12,7 @@ from inventory_kit import CheckedStore, intercept
 from distinv.api.calls import Call, put_item, put_location
 from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, Unavailable
-from distinv.files.booking import importing
+from distinv.files.booking import batches
 from distinv.model import ImportReport
 
 Write = Callable[[str], Path]
@@ -33,7 +33,7 @@ def write(tmp_path: Path) -> Write:
 @pytest.fixture
 def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     """Limit each batch to two rows."""
-    monkeypatch.setattr(importing, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
 
 
 def error_codes(report: ImportReport) -> dict[int, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from decimal import Decimal
 from itertools import permutations
 from pathlib import Path
 
@@ -101,3 +102,18 @@ def test_stock_file_sets_no_reorder_point_that_its_lines_contradict(
     lines = "sku,location,on_hand,reorder_point", "VASE,main,1,5", "VASE,north,1,6"
     assert store.import_file(write(tmp_path, *lines), kind="set").applied == 2
     assert not store.list_reorder_points()
+
+
+def test_totals_keep_different_units_apart(store: InventoryStore, tmp_path: Path) -> None:
+    path = write(tmp_path, "sku,on_hand", "MUG,3", "FLOUR,2.5 kg", "ROPE,4 m", "CUP,2")
+    report = store.import_file(path, kind="set", dry_run=True)
+    assert report.totals == {"main": {"each": 5, "kg": Decimal("2.5"), "m": 4}}
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+def test_count_is_not_recorded_without_its_inconvertible_line(
+    store: InventoryStore, tmp_path: Path, dry_run: bool
+) -> None:
+    path, count = write(tmp_path, "sku,on_hand", "MUG,3", "MUG,2 boxes"), store.open_count()
+    report = store.import_file(path, kind="count", count=count, on_error="skip", dry_run=dry_run)
+    assert (report.refused, store.get_count(count).lines) == (2, ())

@@ -10,7 +10,7 @@ import pytest
 from inventory_kit import CheckedStore
 
 from distinv.errors import InvalidRequest
-from distinv.files.booking import importing
+from distinv.files.booking import batches
 from distinv.model import ImportReport
 
 
@@ -37,7 +37,7 @@ class Shop:
 
 @pytest.fixture
 def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.setattr(importing, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
     with CheckedStore() as store:
         yield Shop(store, tmp_path)
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from inventory_kit import CheckedStore
 
-from distinv.files.booking import importing
+from distinv.files.booking import batches
 from distinv.model import ImportReport
 
 Adjust = Callable[..., ImportReport]
@@ -19,7 +19,7 @@ Adjust = Callable[..., ImportReport]
 @pytest.fixture
 def adjust(shop: CheckedStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Adjust:
     """Return a function that imports rows as adjustments, in batches of three."""
-    monkeypatch.setattr(importing, "BATCH_ROWS", 3)
+    monkeypatch.setattr(batches, "BATCH_ROWS", 3)
 
     def adjust(*rows: str, **options: Any) -> ImportReport:
         path = tmp_path / "movements.csv"
@@ -62,7 +62,7 @@ def test_lines_that_a_run_without_reordering_skipped_stay_skipped(
 ) -> None:
     rows = "C,-5,S1", "B,1,P2", "C,9,P1"
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(importing.Import, "depends_on_order", lambda *_: False)
+        earlier_release.setattr(batches.BatchImport, "depends_on_order", lambda *_: False)
         assert adjust(*rows, on_error="skip").applied == 1
     stock = shop.stock()
     again = adjust(*rows, on_error="skip")

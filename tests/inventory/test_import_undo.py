@@ -23,7 +23,7 @@ from distinv import (
 )
 from distinv.api.backend import backend_of
 from distinv.errors import AnswerNeeded
-from distinv.files.booking import importing, undo
+from distinv.files.booking import batches, undo
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 
@@ -38,7 +38,7 @@ def now() -> Clock:
 @pytest.fixture
 def shop(now: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[InventoryStore]:
     """A store with ten each of A, B and C, which imports and undoes two rows per command."""
-    monkeypatch.setattr(importing, "BATCH_ROWS", 2)
+    monkeypatch.setattr(batches, "BATCH_ROWS", 2)
     monkeypatch.setattr(undo, "BATCH_ROWS", 2)
     with InventoryStore(clock=now) as store:
         store.execute([calls.put_item(sku, name=sku.lower()) for sku in "ABC"])

@@ -15,8 +15,7 @@ from asgi_caller import Caller
 from distinv import LiveStock, new_key
 from distinv.credentials import make_claims, write_credential
 from distinv.errors import OutcomeUnknown
-from distinv.files import import_export
-from distinv.files.booking import importing
+from distinv.files.booking import batches
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import bodies, make_app
 from distinv.web.page import downloads, upload_store
@@ -160,12 +159,12 @@ async def test_a_repeated_delivery_is_booked_again_only_on_request(browser, clie
 
 
 async def test_undo_of_a_completed_booking_keeps_the_earlier_part(app, client, monkeypatch):
-    monkeypatch.setattr(importing, "BATCH_ROWS", 1)
+    monkeypatch.setattr(batches, "BATCH_ROWS", 1)
     browser, content = Browser(app), "sku,quantity\nMUG,3\nMUG,20\n"
     await browser.upload(content, "receive")
     with monkeypatch.context() as patch:
-        batches = importing.Import.batches
-        patch.setattr(importing.Import, "batches", lambda job: list(batches(job))[:1])
+        every = batches.BatchImport.batches
+        patch.setattr(batches.BatchImport, "batches", lambda job: list(every(job))[:1])
         await browser.press("Book the file")
     await browser.upload(content, "receive")
     assert "Booked: 1 line." in await browser.press("Complete the earlier booking")
@@ -298,7 +297,7 @@ async def test_rejected_lines_can_be_downloaded_corrected_and_uploaded(app, clie
 
 
 async def test_an_interrupted_booking_continues_without_repeating(browser, client, monkeypatch):
-    complete = import_export._complete_batch
+    complete = batches.BatchImport._complete
 
     async def lose_the_reply(*arguments, **options):
         await complete(*arguments, **options)
@@ -307,7 +306,7 @@ async def test_an_interrupted_booking_continues_without_repeating(browser, clien
     await browser.upload("sku,on_hand\nMUG,9\n")
     discard = browser.form("Discard")
     with monkeypatch.context() as patch:
-        patch.setattr(import_export, "_complete_batch", lose_the_reply)
+        patch.setattr(batches.BatchImport, "_complete", lose_the_reply)
         assert "The booking was interrupted" in await browser.press("Book the file")
     await client.ship({"MUG": 2})
     await discard()
@@ -407,7 +406,8 @@ async def test_a_downloaded_stock_list_can_be_uploaded_again(browser, client, la
     await client.receive({"00417": 1125})
     await anyio.sleep(0.3)
     await browser.open("/ui/download?table=stock", accept_language=language)
-    assert "Lines to book 2 Total units: main 1,130 Book" in await browser.upload(browser.html)
+    shown = await browser.upload(browser.html)
+    assert "Lines to book 2 Total units: main 1.125 kg Total units: main 5 Book" in shown
 
 
 async def test_a_download_is_complete_or_fails(browser, monkeypatch):

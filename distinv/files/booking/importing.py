@@ -1,75 +1,39 @@
-"""State of an import: the batches of a file and their outcomes.
-
-The file is read once, and its rows are spooled until they have been validated.
-
-Rerunning an interrupted import never applies a batch twice, because batch `n` always contains the
-same rows and uses the idempotency key `import_id:n`. The exception is a `set` import without an id,
-which needs no keys.
-
-If some rows of a batch are rejected, the remaining rows are sent under the batch's key. A rerun
-finds the key used and skips the whole batch, including the rejected rows.
-
-Adjustments may change their order within a batch, but never move to another batch, because the key
-would then stand for other rows than in an earlier run.
-"""
+"""The steps that all imports share: read the rows into a spool, validate them, and report."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from functools import cached_property
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property, partial
 from pathlib import Path
 from secrets import token_hex
 from typing import TypeVar
 
-from attrs import evolve, frozen
+from attrs import frozen
 
-from distinv.api import calls
-from distinv.api.calls import Call
-from distinv.credentials import Claims
-from distinv.errors import (
-    DistinvError,
-    IdempotencyKeyReused,
-    InsufficientStock,
-    InvalidRequest,
-    ItemDiscontinued,
-    UnknownItem,
-    UnknownLocation,
-)
-from distinv.files.booking.reimport import without_booked
+from distinv.api.backend import Backend
+from distinv.errors import InsufficientStock, InvalidRequest, UnknownItem, UnknownLocation
+from distinv.files.booking.reimport import has_begun, id_after_undos, still_booked
 from distinv.files.booking.rejected_lines import write_rejected
 from distinv.files.booking.tally import ERRORS_KEPT, Tally
 from distinv.files.checking.false_items import check_line_numbers, final_sum
-from distinv.files.checking.item_details import ItemDetails
-from distinv.files.checking.names import Names, Problem
+from distinv.files.checking.names import Names, Problem, discontinued
 from distinv.files.checking.preview import Key, Preview, key_of
 from distinv.files.checking.units import Units
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.first_pass import FirstPass
-from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo, Op
+from distinv.files.reading.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
-from distinv.inventory.protocol.commands import (
-    NO_METADATA,
-    Adjust,
-    Command,
-    Kind,
-    LineRow,
-    Metadata,
-    Operation,
-    PutItem,
-)
-from distinv.inventory.protocol.hashes import payload_hash
-from distinv.inventory.protocol.history import Effect, KeyUse
-from distinv.inventory.protocol.outcomes import Accepted, CountRow
 from distinv.inventory.protocol.queries import Unknown
-from distinv.inventory.protocol.rejections import reason_of
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import ImportReport, Item, LevelChange, Location, Shortage
+from distinv.layout import Layout
+from distinv.model import Count, ImportReport, LevelChange, Location, Shortage
 
+ShowProgress = Callable[[int, int], object]
 T = TypeVar("T")
 
-BATCH_ROWS = 500
-"""Maximum number of rows per batch. A server takes about 4 ms to apply a full batch."""
 BATCH_BYTES = 256 << 10
 """Approximate size limit of a batch, well below the maximum size of a command."""
 PART_ROWS = 5_000
@@ -78,145 +42,127 @@ IN_FLIGHT_MAX = 4
 """Maximum number of batches in flight, so that sending overlaps with applying."""
 ATTEMPTS_MAX = 6
 """Maximum number of attempts per batch. This is enough to outlast a leader election."""
-SPLIT = "split"
-"""The reason that identifies a `split_mark`."""
 
 
-@frozen
-class Batch:
-    """The rows that are sent as one command."""
+@frozen(kw_only=True)
+class RunOptions:
+    """The arguments of `import_file` that are not `ReadingOptions`."""
 
-    number: int
-    rows: Sequence[ImportRow]
-    part: str = ""
-    """Suffix added to the idempotency key when an oversized batch is split into parts.
+    kind: str
+    layout: Layout | str | os.PathLike[str] | None
+    import_id: str | None
+    on_error: str
+    dry_run: bool
+    progress: ShowProgress | None
+    in_units: bool | None
+    count: int | Count | None
+    refused_to: str | os.PathLike[str] | None
 
-    A rerun may apply a part twice where that is harmless: for items, and for a `set` import without
-    an id. Other batches leave a `split_mark`.
-    """
-
-    def halves(self) -> tuple[Batch, Batch]:
-        middle = len(self.rows) // 2
-        first, second = self.rows[:middle], self.rows[middle:]
-        return (
-            Batch(self.number, first, f"{self.part}a"),
-            Batch(self.number, second, f"{self.part}b"),
-        )
-
-    def stable_halves(self) -> list[Batch]:
-        """Split by a bit of each level's first line, which skipping other rows does not change."""
-        bits = {key_of(row): row.line >> len(self.part) & 1 for row in reversed(self.rows)}
-        return [
-            Batch(self.number, rows, self.part + name)
-            for bit, name in enumerate("ab")
-            if (rows := [row for row in self.rows if bits[key_of(row)] == bit])
-        ]
-
-    def increases_first(self) -> Batch:
-        return evolve(self, rows=sorted(self.rows, key=lambda row: row.quantity < 0))
+    @property
+    def has_keys(self) -> bool:
+        """Whether the commands need idempotency keys. Setting a level again is harmless."""
+        return self.import_id is not None or self.kind != "set"
 
 
-class Import:
-    """The import of one file and its progress. The caller must close it."""
+class Import(ABC):
+    """The import of one file. Call `read` and then `validate`. The caller must close it."""
 
-    is_batched = True
-    """Whether the rows are sent as numbered batches."""
-
-    def __init__(
-        self,
-        table: Table,
-        kind: FileKind,
-        *,
-        import_id: str | None,
-        in_units: bool | None,
-        keeps_problems: bool,
-        claims: Claims | None,
-    ) -> None:
-        """Set up the import.
-
-        If `keeps_problems` is true, every error message is kept. `claims` holds the name and rights
-        from the caller's credential, if there is one.
-        """
-        self._claims = claims
-        self.kind = kind
-        # Setting a level again is harmless, but a delivery must not be recorded twice.
-        self.has_keys = import_id is not None or kind.name != "set"
-        """Whether batches have idempotency keys. By default, only `set` imports have none."""
-        self.import_id = import_id or (table.digest if self.has_keys else token_hex(8))
-        self.tally = Tally(keeps_problems=keeps_problems)
-        self._table = table
-        self._in_units = in_units
+    def __init__(self, backend: Backend, table: Table, kind: FileKind, run: RunOptions) -> None:
+        self._backend, self._claims = backend, backend.claims
+        self._table, self.kind, self._run = table, kind, run
+        self.import_id = run.import_id or (table.digest if run.has_keys else token_hex(8))
         self._spool = Spool()
-        self.first_pass = self._first_pass()
-        self.details = self.first_pass.details
-        self._names: Names
-        """The SKUs and locations in the file. The `names` method sets this attribute."""
-        self._units: Units
-        """Converter for the file's quantities. It is created in `validate`."""
-        self.preview = Preview(kind.name, checks_stock=False)
-        self.has_preview = False
-        self.is_rerun = False
-        """Whether an earlier run already applied part of this import."""
-        self.has_id_conflict = False
-        """Whether an earlier run used the same import id for different rows. If so, the import
-        stops.
-        """
-        self.still_booked: Mapping[Key, int] = {}
+        self._is_rerun = False
+        """Whether an earlier run already applied some of the batches."""
+        self._booked: Mapping[Key, int] = {}
         """Changes that the undo of an earlier import has left, and that are not repeated."""
-        self.may_reorder = False
-        """Whether a batch with a shortage may be sent again with its increases first."""
+        # A rerun recognizes a reordered batch in the history, which needs a single cluster.
+        self._may_reorder = kind.name == "adjust" and not backend.is_partitioned
         self._seq = 0
-
-    def _first_pass(self) -> FirstPass:
-        return FirstPass(self._table, self.kind, self.tally, self._spool)
 
     def close(self) -> None:
         self._spool.close()
 
+    @property
+    def is_stopped(self) -> bool:
+        return bool(self.tally.rejected) and self._run.on_error == "stop"
+
+    # --- reading --------------------------------------------------------------------------------
+
+    async def read(self, locations: Sequence[Location], show: ShowProgress) -> None:
+        """Look for earlier runs, spool the rows, and look up their SKUs."""
+        backend, table, kind = self._backend, self._table, self.kind.name
+        if self._run.has_keys and not backend.is_partitioned:
+            self.import_id, undone = await id_after_undos(backend, self.import_id, kind)
+            if kind in ("receive", "adjust"):
+                self._booked = await still_booked(backend, undone, table.options.after_undo)
+        self._names = first = await self._read_rows({}, locations, show)
+        if skus := await backend.run_blocking(first.existing_skus):
+            if code := next((code for code in skus if code in first.barcodes), ""):
+                table.notes.append(
+                    f"codes that are not SKUs were read as barcodes, such as {code!r} for "
+                    f"{skus[code]!r}"
+                )
+            # Lines are added up and compared by SKU, so the file must be read again.
+            self._spool.close()
+            self._spool = Spool()
+            self._names = await self._read_rows(skus, locations, lambda done, of: None)
+            self._names.barcodes = first.barcodes
+        if self._run.has_keys and not self._run.dry_run and kind != "orders":
+            self._is_rerun = await has_begun(backend, self.import_id)
+
+    async def _read_rows(
+        self, skus: Mapping[str, str], locations: Sequence[Location], show: ShowProgress
+    ) -> Names:
+        self.tally = Tally(keeps_problems=self._run.refused_to is not None)
+        self.first_pass = first = self._first_pass()
+        self.details, first.skus = first.details, skus
+        run, steps = self._backend.run_blocking, first.run()
+        while await run(lambda: next(steps, True) is None):
+            show(0, first.lines)
+        show(0, first.lines)
+        names = await run(partial(Names, self._table, first.named, locations))
+        first.named.clear()  # This can be large.
+        await names.look_up(self._backend, has_barcode_column=self.details.has_barcode_column)
+        return names
+
+    def _first_pass(self) -> FirstPass:
+        return FirstPass(self._table, self.kind, self.tally, self._spool)
+
     # --- validation -----------------------------------------------------------------------------
 
-    def names(self, existing: Sequence[Location]) -> Names:
-        """Return the items and locations that the file mentions, for validation."""
-        skus = dict.fromkeys(sku for lines in self.first_pass.named.values() for sku in lines)
-        locations = [name for name in self.first_pass.named if name]
-        self.first_pass.named.clear()  # This can be large.
-        creates = self.kind.name in ("items", "set")
-        self._names = Names(
-            skus, locations, existing, creates=creates, create=self._table.options.create
-        )
-        return self._names
-
-    def validate(self, counted: Container[str], *, checks_stock: bool) -> None:
-        """Reject the lines that have an invalid SKU, location or quantity.
-
-        `counted` holds the SKUs already counted in the stocktake; their lines are rejected too. A
-        rerun does not check for missing items and locations.
-        """
-        table, names = self._table, self._names
-        self._units = Units(table, names.items, self._in_units)
+    def validate(self, stocktake: Count | None) -> None:
+        """Reject the lines with a wrong SKU, location or item detail. A rerun skips the names."""
+        table, names, run = self._table, self._names, self._run
+        in_units = table.layout.in_units if run.in_units is None else run.in_units
+        self._units = Units(table, names.items, in_units)
         self._units.infer_unit(self._spool)
-        self.has_preview = self.kind.name not in ("items", "count") and not self.is_rerun
-        self.preview = Preview(self.kind.name, checks_stock=checks_stock)
-        items, locations = names.validate(table, receives=self.kind.name == "receive")
-        for sku in names.items:
-            if sku in counted:
+        is_strict = run.dry_run or run.on_error == "stop"
+        self.preview = Preview(self.kind.name, names, self._units, checks_stock=is_strict)
+        items, locations = names.validate()
+        for line in stocktake.lines if stocktake else ():
+            if line.sku in names.items and not line.superseded:
                 text = (
-                    f"{sku!r} was counted already in this stocktake; put all counts for an item "
-                    "in one file"
+                    f"{line.sku!r} was counted already in this stocktake; put all counts for an "
+                    "item in one file"
                 )
-                items.setdefault(sku, (InvalidRequest.code, text))
-        if self.is_rerun:
+                items.setdefault(line.sku, (InvalidRequest.code, text))
+        if self._is_rerun:
             items, locations = {sku: text for sku, text in items.items() if is_total(sku)}, {}
         if names.has_new and not table.is_export and not table.options.create:
             check_line_numbers(table, names)
             if self.kind.name == "set" and not table.has_scans:
-                items |= final_sum(self._rows(), names, self.first_pass.last_sku)
+                items |= final_sum(self._rows(), names, self.first_pass.last_sku, self.details)
         if self._claims is not None:
-            more_items, more_locations = names.forbidden(self._claims)
-            items, locations = {**items, **more_items}, {**locations, **more_locations}
+            names.add_forbidden(self._claims, items, locations)
         if items or locations:
             self._reject_names(items, locations)
-        self.details.validate(names, self._spool, self._in_units)
+        self.details.validate(names, self._spool, in_units)
+        if stocktake is not None:  # An item's lines are added up after their units are converted.
+            wrong = {row.sku: row.line for row in self._rows() if row.line in self.tally.rejected}
+            for row in self._spool:
+                if row.sku in wrong and not self.tally.is_excluded(row.line):
+                    self.tally.merge(row.line, wrong[row.sku])
         self.tally.reject_incomplete(are_sums=self.kind.name != "items")
         if self.kind.count is not None and len(names.items) > LIMITS.lines_per_command:
             raise InvalidRequest(
@@ -224,136 +170,9 @@ class Import:
                 f"{LIMITS.lines_per_command}; split it into several stocktakes"
             )
 
+    @abstractmethod
     def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
-        total = since_total = 0
-        for row in self._rows():
-            if self.tally.is_excluded(row.line):
-                continue
-            if is_total(row.sku) and row.sku in items and row.quantity in (total, since_total):
-                self.tally.ignore(row.line, "with a total")
-                since_total = 0
-                continue
-            problem = items.get(row.sku) or locations.get(row.location)
-            if problem is not None:
-                self.tally.reject(row.line, *problem)
-            total += row.quantity
-            since_total += row.quantity
-
-    def unknown_levels(self, part: Iterable[Batch]) -> list[Key]:
-        """Return the keys of the levels that the preview must load for these batches."""
-        locations = self._names.new_locations
-        keys = self.preview.unknown([row for batch in part for row in batch.rows])
-        if not locations and not self._names.has_new:
-            return keys
-        return [
-            (sku, location)
-            for sku, location in keys
-            if not self._names.is_new(sku) and location not in locations
-        ]
-
-    def simulate(self, part: Iterable[Batch]) -> None:
-        """Reject the rows that would fail against the current stock."""
-        for each in part:
-            batch = each.increases_first() if self.depends_on_order(each) else each
-            independent = self.kind.name == "set"  # The rows of a `set` import are independent.
-            for rows in (
-                [batch.rows]
-                if independent
-                else [rows for _, rows in self.kind.ops(batch.rows, NO_METADATA)]
-            ):
-                if shortages := self.preview.simulate(rows):
-                    self.reject_shortages(batch.rows, shortages)
-
-    # --- batches --------------------------------------------------------------------------------
-
-    def batches(self) -> Iterator[Batch]:
-        """Yield the batches in file order."""
-        rows = self._rows()
-        if self.still_booked:
-            rows = without_booked(rows, self.still_booked, self.tally)
-        for number, part in enumerate(_chunks(rows, self.kind, self.details), 1):
-            active = [row for row in part if row.line not in self.tally.ignored]
-            if kept := [row for row in active if row.line not in self.tally.rejected]:
-                yield Batch(number, kept)
-                continue
-            if active and self.tally.keeps_problems:
-                # The batch's idempotency key must still be consumed. See `placeholder`.
-                yield Batch(number, ())
-
-    def depends_on_order(self, batch: Batch) -> bool:
-        """Return whether `increases_first` could avoid a shortage in this batch."""
-        rows = batch.rows
-        # Rows with equal metadata form one operation, which adds them up.
-        if not self.may_reorder or all(row.about == rows[0].about for row in rows):
-            return False
-        last_increase = {key_of(row): at for at, row in enumerate(rows) if row.quantity > 0}
-        return any(
-            row.quantity < 0 and at < last_increase.get(key_of(row), 0)
-            for at, row in enumerate(rows)
-        )
-
-    def new_items(self, batch: Batch) -> list[Call[Item]]:
-        """Return the calls that create the missing items of this batch, in the file's units."""
-        if self.kind.name != "set" or not self._names.has_new:
-            return []
-        skus = filter(self._names.is_new, dict.fromkeys(row.sku for row in batch.rows))
-        return [calls.put_item(sku, unit=self._units.of_new_items.get(sku)) for sku in skus]
-
-    def locations_to_create(self) -> list[str]:
-        """Return the locations that must be created before the first batch is sent."""
-        if self.kind.name != "set" or not self._names.new_locations:
-            return []
-        used = {row.location for batch in self.batches() for row in batch.rows}
-        return [name for name in self._names.new_locations if name in used]
-
-    def command(self, batch: Batch) -> Call[Accepted]:
-        """Build the command for a batch. The command is safe to retry."""
-        note = Metadata(note=f"import {self.import_id}")
-        operations = [operation for operation, _ in self._ops(batch, note)]
-        # An undo finds a batch by its key or by this note, which rows can replace with their own.
-        needs_key = self.has_keys or all(row.about.note for row in batch.rows)
-        key = f"{self.key_of(batch.number)}{batch.part}" if needs_key else None
-        return calls.together(operations, key)
-
-    def _ops(self, batch: Batch, about: Metadata) -> list[Op]:
-        ops = self.kind.ops(batch.rows, about)
-        if self.kind.name != "items":
-            return ops
-        return [(each, rows) for item, rows in ops for each in self.details.complete(item)]
-
-    def placeholder(self, number: int, part: str = "") -> Call[Accepted] | None:
-        """Return a no-op command that uses up the idempotency key of a skipped batch.
-
-        This keeps a rerun from applying the skipped rows, which the user is expected to import from
-        a separate file. The no-op for batch 0 serves as a record that the import has started.
-
-        Return None for an `items` import, an import without keys, or a file with no existing item.
-        """
-        known = next((sku for sku, item in self._names.items.items() if item is not None), None)
-        if known is None or self.kind.name == "items" or not self.has_keys:
-            return None
-        about = Metadata(note=f"import {self.import_id}")
-        return calls.together([PutItem(known, about=about)], self.key_of(number) + part)
-
-    def split_mark(self, batch: Batch) -> Call[Accepted]:
-        """Return a no-op command which uses a batch's key to record that it is sent in parts."""
-        (sku, location), about = (
-            key_of(batch.rows[0]),
-            Metadata(SPLIT, "", f"import {self.import_id}"),
-        )
-        mark: Operation = PutItem(sku, about=about)
-        if self._claims is not None and not self._claims.may("catalogue"):
-            mark = Adjust((LineRow(sku, 1), LineRow(sku, -1)), location, about)
-        return calls.together([mark], self.key_of(batch.number) + batch.part)
-
-    def is_split_mark(self, effect: Effect) -> bool:
-        return effect.about.reason == SPLIT and (
-            self.kind.name in ("set", "count") and effect.kind != Kind.SET_ON_HAND
-        )
-
-    def key_of(self, number: int) -> str:
-        """Return the idempotency key of a batch."""
-        return f"{self.import_id}:{number}"
+        """Reject the lines that name one of these items or locations."""
 
     def _rows(self) -> Iterator[ImportRow]:
         """Yield all rows, with each quantity converted to the item's smallest unit.
@@ -379,84 +198,28 @@ class Import:
 
     # --- outcomes -------------------------------------------------------------------------------
 
-    def record_applied(self, batch: Batch, outcome: Accepted) -> None:
-        """Record that a batch was applied, in this run or an earlier one."""
-        self._seq = max(self._seq, outcome.seq)
-        lines = self.tally.count({row.line for row in batch.rows})
-        if outcome.replayed:
-            self.tally.replayed += lines
-        else:
-            self.tally.applied += lines
-
     def reject_unknown(self, unknown: Unknown, rows: Iterable[ImportRow]) -> None:
         """Reject the rows whose item or location was deleted or discontinued during the import."""
         skus, locations = frozenset(unknown.skus), frozenset(unknown.locations)
-        discontinued = frozenset(unknown.discontinued if self.kind.name == "receive" else ())
+        retired = frozenset(unknown.discontinued if self.kind.name == "receive" else ())
         for row in rows:
-            if row.sku in skus:
-                self.tally.reject(
-                    row.line,
-                    UnknownItem.code,
-                    f"item {row.sku!r} no longer exists; create it again or delete the line",
-                )
-            elif row.location in locations:
-                message = (
-                    f"location {row.location!r} no longer exists; create it again or delete the "
-                    "line"
-                )
-                self.tally.reject(row.line, UnknownLocation.code, message)
-            elif row.sku in discontinued:
-                self.tally.reject(
-                    row.line,
-                    ItemDiscontinued.code,
-                    f"item {row.sku!r} is discontinued; reactivate it or delete the line",
-                )
-
-    def without_rejected(self, batch: Batch, error: DistinvError) -> Batch | None:
-        """Reject the rows that caused `error`, and return the rest of the batch, if any."""
-        _, rows = self._ops(batch, NO_METADATA)[error.operation]
-        if isinstance(error, InsufficientStock):
-            self.reject_shortages(batch.rows, error.shortages)
-        elif self.tally.rejected.keys().isdisjoint([row.line for row in batch.rows]):
-            if error.reason:  # A rejection that concerns an item has its SKU as the first value.
-                keys = {key_of(row) for row in rows if row.sku in reason_of(error)[1][:1]}
-            else:  # Protocol 1 has only the message.
-                keys = {key_of(row) for row in rows if repr(row.sku) in str(error)}
-            for row in [row for row in batch.rows if key_of(row) in keys] or rows:
-                self.tally.reject(row.line, error.code, str(error))
-        rest = [row for row in batch.rows if row.line not in self.tally.rejected]
-        return evolve(batch, rows=rest) if rest else None
-
-    def reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """Record the outcome of a batch whose key an earlier run already used for different
-        rows.
-        """
-        affected = _affected_keys(effects)
-        sent = [row for row in batch.rows if key_of(row) in affected]
-        (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]
-        earlier = evolve(batch, rows=sent)
-        same = bool(sent) and any(
-            use.hash == payload_hash(Command(self.command(each).operations))
-            for each in (earlier, earlier.increases_first())
-        )
-        left_out = self.kind.name != "items" and not any(location for _, location in affected)
-        self.has_id_conflict = not same and not left_out
-        for row in batch.rows:
-            if self.has_id_conflict:
-                message = (
-                    f"import id {self.import_id!r} was already used for different rows; the "
-                    "file, the options or the distinv version may have changed. Check the "
-                    "ledger to see which lines are missing"
-                )
-                self.tally.reject(row.line, IdempotencyKeyReused.code, message)
-            elif not same or key_of(row) not in affected:
-                message = "this line was skipped in an earlier run; import it from a separate file"
-                self.tally.reject(row.line, InvalidRequest.code, message)
-        if same:
-            self.tally.replayed += self.tally.count({row.line for row in sent})
+            line, sku, name = row.line, row.sku, row.location
+            if sku in skus:
+                text = f"item {sku!r} no longer exists; create it again or delete the line"
+                self.tally.reject(line, UnknownItem.code, text)
+            elif name in locations:
+                text = f"location {name!r} no longer exists; create it again or delete the line"
+                self.tally.reject(line, UnknownLocation.code, text)
+            elif sku in retired:
+                self.tally.reject(line, *discontinued(sku))
 
     def report(self, changes: Sequence[LevelChange], *, dry_run: bool) -> ImportReport:
-        new, titles = self._new(), len(self._table.above) + len(self._table.repeated_headings)
+        """Return the report, and write the rejected lines if requested. Raises StorageError."""
+        if (path := self._run.refused_to) is not None:
+            in_units = self._units.in_units is True
+            write_rejected(Path(path), self._table, self.tally.problems(), in_units=in_units)
+        new = self._created("sku", self._names.new)
+        titles = len(self._table.above) + len(self._table.repeated_headings)
         return ImportReport(
             self.import_id,
             self.first_pass.lines + titles,
@@ -471,9 +234,9 @@ class Import:
             unused_columns=self._table.unused,
             new_item_count=len(new),
             new_items=tuple(new[:ERRORS_KEPT]),
-            new_locations=tuple(self.locations_to_create()),
+            new_locations=tuple(self._created("location", self._names.new_locations)),
             level_change_count=self.preview.changed,
-            totals=dict(self.preview.totals),
+            totals=self.preview.totals(),
             largest_changes=tuple(changes),
             columns=self._table.meanings,
             layout=self._table.used_layout(self._units.in_units),
@@ -481,34 +244,25 @@ class Import:
             questions=tuple(self.tally.questions.values()),
         )
 
-    def _new(self) -> list[str]:
-        """Return the SKUs of the items that the import creates."""
-        if self.kind.name not in ("items", "set") or not self._names.has_new:
-            return []
-        used = {row.sku for batch in self.batches() for row in batch.rows}
-        return [sku for sku in self._names.new if sku in used]
+    def _created(self, field: str, new: Sequence[str]) -> list[str]:
+        """Return those of the new SKUs or locations that a valid row has in this field."""
+        rows = self._rows() if new and self._names.creates else ()
+        used = {getattr(row, field) for row in rows if not self.tally.is_excluded(row.line)}
+        return [name for name in new if name in used]
 
     def _notes(self) -> Iterator[str]:
         yield from self._table.notes
         if lines := self._table.repeated_headings:
             yield f"ignored the lines that repeat the headings (see line {min(lines)})"
         yield from self.first_pass.notes
-        yield from self.details.notes
+        yield from self.details.notes.values()
         if self._units.note:
             yield self._units.note
         yield from self.tally.notes()
 
-    def write_rejected(self, path: Path) -> None:
-        """Write the rejected lines to a file that can be corrected and imported.
-
-        Raises StorageError.
-        """
-        in_units = self._units.in_units is True
-        write_rejected(path, self._table, self.tally.problems(), in_units=in_units)
-
     def reject_shortages(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
         short = {(each.sku, each.location): each for each in shortages}
-        end = max([row.line for row in rows]) if self.may_reorder else 0
+        end = max([row.line for row in rows]) if self._may_reorder else 0
         for row in rows:
             if (each := short.get(key_of(row))) is not None:
                 message = (
@@ -533,40 +287,13 @@ class Import:
 def in_parts(
     values: Iterable[T], rows_of: Callable[[T], int], limit: int = PART_ROWS
 ) -> Iterator[list[T]]:
-    """Yield the values in groups of about `limit` rows."""
+    """Yield the values in groups of at most `limit` rows, or of one larger value."""
     part: list[T] = []
     rows = 0
     for each in values:
-        part.append(each)
-        if (rows := rows + rows_of(each)) >= limit:
+        if (rows := rows + rows_of(each)) > limit and part:
             yield part
-            part, rows = [], 0
+            part, rows = [], rows_of(each)
+        part.append(each)
     if part:
         yield part
-
-
-def _chunks(
-    rows: Iterator[ImportRow], kind: FileKind, details: ItemDetails
-) -> Iterator[list[ImportRow]]:
-    """Split rows into batches by count and size. The same rows always give the same batches."""
-    chunk: list[ImportRow] = []
-    size = 0
-    for row in rows:
-        full = len(chunk) >= BATCH_ROWS or size > BATCH_BYTES
-        if chunk and full and kind.count is None and row.line != chunk[-1].line:
-            yield chunk
-            chunk, size = [], 0
-        chunk.append(row)
-        size += row.size_bytes + (details.size_bytes(row.sku) if details.barcodes else 0)
-    if chunk:
-        yield chunk
-
-
-def _affected_keys(effects: Iterable[Effect]) -> set[Key]:
-    """Return the (SKU, location) pairs that a command affected."""
-    affected = {(each.item.sku, "") for each in effects if each.item is not None}
-    for each in effects:
-        affected |= {(line.sku, line.location) for line in each.lines}
-        if isinstance(each.subject, CountRow):
-            affected |= {(line.sku, each.subject.location) for line in each.subject.lines}
-    return affected

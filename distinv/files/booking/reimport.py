@@ -37,7 +37,11 @@ async def _was_undone(backend: Backend, import_id: str, successor: str, kind: st
     if page or not page.archived_to:
         return bool(page)
     # The undo may have been archived while the import that followed it can still be rerun.
-    return await was_used(backend, f"{successor}:0") or await was_used(backend, f"{successor}:1")
+    return await has_begun(backend, successor)
+
+
+async def has_begun(backend: Backend, import_id: str) -> bool:
+    return await was_used(backend, f"{import_id}:0") or await was_used(backend, f"{import_id}:1")
 
 
 async def was_used(backend: Backend, key: str) -> bool:

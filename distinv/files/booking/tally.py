@@ -15,11 +15,8 @@ ERRORS_KEPT = 1_000
 
 class Tally:
     def __init__(self, *, keeps_problems: bool) -> None:
-        """Create an empty tally.
-
-        If `keeps_problems` is true, keep all error messages, not only those shown in the report.
-        """
         self.keeps_problems = keeps_problems
+        """Whether all error messages are kept, and not only those that the report shows."""
         self.rejected: dict[int, str] = {}
         """Error messages of the rejected lines, by line number."""
         self.ignored: dict[int, str] = {}
@@ -78,11 +75,16 @@ class Tally:
             self.questions.setdefault((question.kind, question.subject), question)
 
     def ignore(self, line: int, reason: str) -> None:
-        """Mark a line as ignored. `reason` is a phrase for the report, such as "without a
-        quantity".
-        """
+        """Ignore a line. `reason` is a phrase for the report, such as "without a quantity"."""
         if line not in self.rejected:
             self.ignored[line] = reason
+
+    def accept(self, lines: Collection[int], *, replayed: bool) -> None:
+        """Count rows that were applied, in this run or an earlier one."""
+        if replayed:
+            self.replayed += self.count(lines)
+        else:
+            self.applied += self.count(lines)
 
     def is_excluded(self, line: int) -> bool:
         return line in self.rejected or line in self.ignored

@@ -8,7 +8,7 @@ which includes the undo's own earlier commands.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice, product
 
@@ -31,6 +31,7 @@ from distinv.errors import (
     TooManyKeys,
     Unavailable,
 )
+from distinv.files.booking.batches import BATCH_ROWS
 from distinv.files.booking.import_history import (
     ImportHistory,
     Movement,
@@ -38,7 +39,7 @@ from distinv.files.booking.import_history import (
     undo_reference,
     undone_key,
 )
-from distinv.files.booking.importing import ATTEMPTS_MAX, BATCH_BYTES, BATCH_ROWS
+from distinv.files.booking.importing import ATTEMPTS_MAX, BATCH_BYTES, in_parts
 from distinv.files.checking.item_details import with_barcodes
 from distinv.files.checking.preview import Key
 from distinv.inventory.protocol.commands import (
@@ -51,7 +52,7 @@ from distinv.inventory.protocol.commands import (
     ReverseLines,
     SetThresholds,
 )
-from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
+from distinv.inventory.protocol.outcomes import LevelRow
 from distinv.inventory.protocol.rejections import Reason, reason_of
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import MAIN, Line, Remainder, UndoReport
@@ -110,10 +111,10 @@ class _Undo:
             )
         if run.is_undone:
             self._notes.append("this import was undone before, entirely or in part")
-        groups = list(_groups(run.movements.values()))
+        groups = list(in_parts(run.movements.values(), lambda each: len(each.moved), BATCH_ROWS))
         skus = [] if groups else sorted(run.items)
         if not groups:
-            await self._apply(self._plan_item_mark, undone_key(self._history.import_id))
+            await self._apply(self._plan_mark, undone_key(self._history.import_id))
         # Increases come first, because a decrease in another group may need their units.
         for at, (sign, group) in enumerate(product((+1, 0, -1), groups)):
             report("undoing the import", at, 3 * len(groups))
@@ -122,26 +123,21 @@ class _Undo:
             report("undoing the import", at, len(skus))
             await self._apply(partial(self._plan_items, skus[at : at + _BATCH_ITEMS]))
         if groups:
-            await self._apply(self._plan_stock_mark)
+            await self._apply(self._plan_mark)
         self._note_remaining_levels()
         changes = self._planned
         if not self._dry_run:
             changes = run.taken_back.copy()
             changes.subtract(taken_back)
             self._reverted = run.reverted - reverted
-        return self._report(
-            changes,
-            [sku for sku in skus if run.items[sku][0] is None and not self._history.archived_to],
-        )
+        return self._report(changes, [at for at in skus if not (run.items[at][0] or archived_to)])
 
     def _note_remaining_levels(self) -> None:
         left = self._history.run.owed()
         left.subtract(self._planned)
-        for key, obstacle in self._obstacles.items():
-            if left[key]:
-                self._remaining[key] = Remainder(*key, left[key], _reason(obstacle, left[key]))
-        for key, error in self._blocked.items():
-            self._remaining[key] = Remainder(*key, left[key], error)
+        reasons = {key: _reason(at, left[key]) for key, at in self._obstacles.items() if left[key]}
+        for key, reason in (reasons | self._blocked).items():
+            self._remaining[key] = Remainder(*key, left[key], reason)
 
     def _check_found(self) -> None:
         history = self._history
@@ -213,9 +209,7 @@ class _Undo:
             item = operations[error.operation]
             if isinstance(item, ReverseLines) and self._narrow(item, error):
                 return None
-            if isinstance(error, TooManyKeys) or not isinstance(
-                item, PutItem | PutItemWithBarcodes
-            ):
+            if not isinstance(item, PutItem | PutItemWithBarcodes) or type(error) is TooManyKeys:
                 raise
             self._rejected[item.sku] = str(error)
             return None
@@ -344,51 +338,22 @@ class _Undo:
             return [SetThresholds(sku, None, self._about), put]
         return [put, SetThresholds(sku, old_point, self._about)]
 
-    async def _plan_item_mark(self) -> Sequence[Operation]:
+    async def _plan_mark(self) -> Sequence[Operation]:
         """Plan a no-op that tells the next import with this id to apply its rows again."""
-        history = self._history
-        if history.run.is_undone or await self._backend.resolve(
-            undone_key(history.import_id), None
-        ):
+        backend, run, key = self._backend, self._history.run, undone_key(self._history.import_id)
+        if run.is_undone or (not run.movements and await backend.resolve(key, None)):
             return ()
-        items = await self._one_item(next(iter(history.run.items), ""))
-        return [PutItem(each.sku, if_version=each.version, about=self._about) for each in items]
-
-    async def _plan_stock_mark(self) -> Sequence[Operation]:
-        """Like `_plan_item_mark`, for an undo that could change no level."""
-        run = self._history.run
-        if run.is_undone:
-            return ()
-        sku, location = next(iter(run.resets))
-        if (await self._backend.query(query_builders.unknown((), [location]))).locations:
+        sku, location = next(iter(run.resets), (next(iter(run.items), ""), MAIN))
+        if (await backend.query(query_builders.unknown((), [location]))).locations:
             location = MAIN
-        return [
-            Adjust((LineRow(each.sku, 1), LineRow(each.sku, -1)), location, self._about)
-            for each in await self._one_item(sku)
-        ]
-
-    async def _one_item(self, preferred: str) -> Sequence[ItemRow]:
-        """Return an existing item for a no-op, or nothing if the catalog is empty."""
-        for prefix in (preferred, ""):
-            items, _ = await self._backend.query(query_builders.item_rows(prefix, None, 1))
-            if items:
-                return items
+        for prefix in (sku, ""):  # Any item will do if that of the import has been deleted.
+            for item in (await backend.query(query_builders.item_rows(prefix, None, 1)))[0]:
+                if not run.movements:
+                    return [PutItem(item.sku, if_version=item.version, about=self._about)]
+                lines = LineRow(item.sku, 1), LineRow(item.sku, -1)
+                return [Adjust(lines, location, self._about)]
         self._notes.append("to import the file again, use a different import id")
         return ()
-
-
-def _groups(movements: Iterable[Movement]) -> Iterator[list[Movement]]:
-    """Yield the movements in groups that are small enough to be reversed by one command."""
-    group: list[Movement] = []
-    size = 0
-    for movement in movements:
-        if group and size + len(movement.moved) > BATCH_ROWS:
-            yield group
-            group, size = [], 0
-        group.append(movement)
-        size += len(movement.moved)
-    if group:
-        yield group
 
 
 def _with_sign(movement: Movement, sign: int) -> dict[Key, int]:

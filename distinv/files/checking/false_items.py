@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from itertools import islice
 
 from distinv.errors import UnknownItem
-from distinv.files.checking.names import Names, Problem
+from distinv.files.checking.item_details import ItemDetails
+from distinv.files.checking.names import Names, Problems, creating
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.import_rows import ImportRow
@@ -17,22 +18,24 @@ from distinv.model import Question
 _CODE = re.compile(r"\d{4,}|(?=.*[^\W\d])(?=.*[\d_-]|[^a-z]*$)[\w./-]+")
 
 
-def final_sum(rows: Iterable[ImportRow], names: Names, last: str) -> dict[str, Problem]:
+def final_sum(rows: Iterable[ImportRow], names: Names, last: str, details: ItemDetails) -> Problems:
     """Return a problem for `last`, the last line's SKU, if it is new and holds the others' sum."""
     if not names.is_new(last) or is_total(last) or re.fullmatch(r"\S*\d\S*", last):
         return {}
+    alike = [sku for sku in names.items if sku != last and _style(sku) == _style(last)]
+    _, name = details.names.get(last, (0, ""))
+    if alike and (re.fullmatch(r"\w+[-_]\S+", last) or (name[:1].isalpha() and name != last)):
+        return {}  # A total has neither a compound code nor a name of its own.
     rest = terms = 0
     for row in rows:
         if row.quantity and not is_total(row.sku):
             rest += -row.quantity if row.sku == last else row.quantity
             terms += row.sku != last
     # Among a few new items with codes of one style, a sum is a coincidence.
-    is_usual = any(_style(sku) == _style(last) for sku in names.new if sku != last)
-    if rest or terms < (4 if is_usual else 2):
+    if rest or terms < (4 if any(map(names.is_new, alike)) else 2):
         return {}
     text = f"unknown item {last!r} has the sum of the other lines; if it is a total, delete it"
-    way = answer("create all new items and locations as written", create=True)
-    return {last: (UnknownItem.code, Question("create", "", text, (way,)))}
+    return {last: (UnknownItem.code, creating(text))}
 
 
 def _style(sku: str) -> tuple[bool, bool]:

@@ -24,7 +24,7 @@ from distinv.errors import (
 )
 from distinv.files.booking.tally import Tally
 from distinv.files.checking.barcodes import barcodes_in
-from distinv.files.checking.names import Names, ignoring
+from distinv.files.checking.names import Names, ignoring, scan_items
 from distinv.files.checking.units import Units
 from distinv.files.export.exporting import reorder_point_pages
 from distinv.files.reading.cell_formats import is_blank
@@ -39,7 +39,6 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import check_level
-from distinv.model import Question
 
 _LABELS = {"name": "names", "barcode": "barcodes", "reorder_point": "reorder points"}
 _NEW_ITEM = ItemRow("", "", "each", 0, {}, False, 0)
@@ -72,10 +71,10 @@ class ItemDetails:
         self.has_barcode_column = False
         self.barcodes: dict[str, tuple[str, ...]] = {}
         """The valid barcodes, by SKU."""
-        self._names: dict[str, tuple[int, str]] = {}
+        self.names: dict[str, tuple[int, str]] = {}
         """The first name that a stock list gives for each SKU, with its line."""
         self._points: dict[str, int] = {}
-        self._notes: dict[str, str] = {}
+        self.notes: dict[str, str] = {}
         """Notes for the report, by topic."""
         self._removed: list[tuple[str, str]] = []
         """Each barcode that the import takes from an item, with the SKU."""
@@ -87,7 +86,7 @@ class ItemDetails:
     def note(self, row: Row, parsed: ImportRow) -> None:
         """Keep the details of a row, if it has any."""
         if self._table.layout.kind == "set" and row.values.get("name"):
-            self._names.setdefault(parsed.sku, (row.line, str(row.values["name"])))
+            self.names.setdefault(parsed.sku, (row.line, str(row.values["name"])))
         barcode, point = row.values.get("barcode"), row.values.get("reorder_point")
         if barcode is not None or point is not None:
             self.has_barcode_column |= barcode is not None
@@ -101,22 +100,22 @@ class ItemDetails:
         items = names.items
         rows = [each for each in self._cells if each.line not in self._tally.rejected]
         self._cells = []
-        self._names = {sku: each for sku, each in self._names.items() if items.get(sku) is None}
-        for sku, (line, name) in [*self._names.items()]:
+        self.names = {sku: each for sku, each in self.names.items() if items.get(sku) is None}
+        for sku, (line, name) in [*self.names.items()]:
             try:
                 calls.put_item(sku, name=name)  # This validates it.
             except InvalidRequest as error:
-                del self._names[sku]
+                del self.names[sku]
                 self._reject(line, "name", error)
         if self._only_new:
             new = [at for at in rows if items.get(at.sku) is None]
             if len(new) < len(rows):
-                self._notes["existing"] = (
+                self.notes["existing"] = (
                     "the barcodes and reorder points of existing items stay as they are; to change "
                     "them, import the file as items"
                 )
             rows = new
-        for each in rows:
+        for each in [at for at in rows if at.barcode is not None]:
             try:
                 self._read_barcodes(each)
             except InvalidRequest as error:
@@ -136,8 +135,6 @@ class ItemDetails:
                 self._owners.setdefault(normal_form(code), []).append(sku)
 
     def _read_barcodes(self, cells: _Cells) -> None:
-        if cells.barcode is None:
-            return
         sku = cells.sku
         codes = barcodes_in(cells.barcode, is_literal=self._table.is_literal)
         if codes is not None:
@@ -180,18 +177,17 @@ class ItemDetails:
         if self._only_new:
             cause = error.questions[0].text if isinstance(error, AnswerNeeded) else error
             note = f"ignored invalid {_LABELS[column]}, as in line {line}: {cause}"
-            self._notes.setdefault(f"invalid {column}", note)
+            self.notes.setdefault(f"invalid {column}", note)
         elif isinstance(error, AnswerNeeded):
             self._tally.reject_for(line, error)
         else:
             cause = f"invalid reorder point: {error}" if column == "reorder_point" else str(error)
-            ignored = ignoring(self._table, column, f"import no {_LABELS[column]} from it")
-            question = ignored and Question("column", ignored[0], cause, ignored[1:])
+            question = ignoring(self._table, column, cause, f"import no {_LABELS[column]} from it")
             self._tally.reject(line, error.code, question or cause)
 
     # --- preview --------------------------------------------------------------------------------
 
-    def compare(self, items: Iterable[ItemRow]) -> None:
+    def _compare(self, items: Iterable[ItemRow]) -> None:
         """Compare the file's barcodes with those in a part of the catalog."""
         for item in items:
             codes = self.barcodes.get(item.sku)
@@ -206,14 +202,15 @@ class ItemDetails:
                     self._owners[code].append(item.sku)
 
     async def preview(self, backend: Backend) -> None:
-        """Describe the changes for the report. Call this after `compare`."""
+        """Describe the changes for the report."""
         if self.barcodes:
+            await scan_items(backend, self._compare)
             try:
                 await backend.query(query_builders.find_items("0"))
             except (InvalidRequest, VersionMismatch):
                 self._drop_barcodes()
         if (changed := len(self.barcodes) - self._unchanged) > 0:
-            self._notes["barcodes"] = "; ".join(self._describe_barcodes(changed))
+            self.notes["barcodes"] = "; ".join(self._describe_barcodes(changed))
         changes = dict(self._points)
         if changes:
             async for page in reorder_point_pages(backend):
@@ -222,7 +219,7 @@ class ItemDetails:
                         del changes[each.sku]
         if changes:
             count, sku = _items(len(changes)), next(iter(changes))
-            self._notes["points"] = f"the reorder point changes for {count}, such as {sku!r}"
+            self.notes["points"] = f"the reorder point changes for {count}, such as {sku!r}"
 
     def _describe_barcodes(self, changed: int) -> Iterator[str]:
         yield f"the barcodes change for {_items(changed)}"
@@ -238,10 +235,6 @@ class ItemDetails:
                 f"some barcodes belong to several items ({len(shared)} in all, such as that of "
                 f"{one!r} and {other!r})"
             )
-
-    @property
-    def notes(self) -> Iterable[str]:
-        return self._notes.values()
 
     # --- sending --------------------------------------------------------------------------------
 
@@ -260,7 +253,7 @@ class ItemDetails:
 
     def _drop_barcodes(self) -> None:
         self.barcodes.clear()
-        self._notes["barcodes"] = (
+        self.notes["barcodes"] = (
             "the barcodes were left out, because a server is too old for them; upgrade all "
             "servers, and then import the file as items with a new import id"
         )
@@ -270,19 +263,13 @@ class ItemDetails:
         return sum([4 * len(code) for code in self.barcodes.get(sku, ())])
 
     def complete(self, operation: Operation) -> list[Operation]:
-        """Return the operations that put an item with its details. Any other is left as it is."""
-        if not isinstance(operation, PutItem):
-            return [operation]
+        """Return the operations that put an item with its details."""
+        assert isinstance(operation, PutItem)
         sku = operation.sku
-        if sku in self._names:
-            operation = replace(operation, name=self._names[sku][1])
-        codes = self.barcodes.get(sku)
-        operations: list[Operation] = [
-            operation if codes is None else with_barcodes(operation, codes)
-        ]
-        if sku in self._points:
-            operations.append(SetThresholds(sku, self._points[sku], operation.about))
-        return operations
+        item = replace(operation, name=self.names[sku][1]) if sku in self.names else operation
+        put: Operation = with_barcodes(item, self.barcodes[sku]) if sku in self.barcodes else item
+        point = self._points.get(sku)
+        return [put] if point is None else [put, SetThresholds(sku, point, item.about)]
 
 
 def _items(count: int) -> str:

@@ -2,26 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from unicodedata import normalize
 
+from distinv.api import query_builders
+from distinv.api.backend import Backend
 from distinv.credentials import Claims
-from distinv.errors import (
-    ItemDiscontinued,
-    PermissionDenied,
-    UnknownItem,
-    UnknownLocation,
-)
+from distinv.errors import ItemDiscontinued, PermissionDenied, UnknownItem, UnknownLocation
+from distinv.files.checking.barcodes import CodeLookup
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import clean, describe_damage, folded, is_blank, is_total
 from distinv.files.reading.table import Table
 from distinv.files.words import NO, YES
 from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Answer, Location, Question
 
 Problem = tuple[str, str | Question]
 """An error code, and its message or question."""
+Problems = dict[str, Problem]
 
+SINGLE_LOOKUPS_MAX = 200
+"""Maximum number of items to look up individually. Above this, the whole catalog is read."""
 _CREATE = answer("create all new items and locations as written", create=True)
 
 
@@ -29,23 +32,14 @@ class Names:
     """The SKUs and locations that a file mentions, matched against the inventory."""
 
     def __init__(
-        self,
-        skus: Iterable[str],
-        locations: Iterable[str],
-        existing: Iterable[Location],
-        *,
-        creates: bool,
-        create: bool | None,
+        self, table: Table, named: Mapping[str, Iterable[str]], existing: Sequence[Location]
     ) -> None:
-        """Start with every SKU marked as unknown.
-
-        Args:
-            creates: Whether this kind of import can create items and locations.
-            create: The user's `create` option. None means that likely typos are rejected.
-        """
-        self._creates = creates
-        self._create = create
-        self.items: dict[str, ItemRow | None] = dict.fromkeys(skus)
+        """`named` has the file's SKUs by location. They count as new until `look_up` is called."""
+        self._table = table
+        self.creates = table.layout.kind in ("items", "set")
+        self._create = table.options.create
+        """The user's `create` option. None means that likely typos are rejected."""
+        self.items: dict[str, ItemRow | None] = {sku: None for at in named.values() for sku in at}
         """Maps each SKU to its item, or to None if no item was found.
 
         Items with the same `unit`, `scale` and `discontinued` may share one `ItemRow`, so do not
@@ -59,15 +53,27 @@ class Names:
         """For each code that is a barcode and no SKU, the SKUs of the items that have it."""
         self._similar: dict[str, str | None] = {}
         """Maps each new SKU (normalized) to a similar existing SKU, or to None."""
-        by_name = {location.name: location for location in existing}
-        self._folded_locations = {folded(name): name for name in by_name}
-        self.unsellable = frozenset(
-            name for name, location in by_name.items() if not location.sellable
-        )
-        self.locations = tuple(locations)
-        self.new_locations = [name for name in locations if name not in by_name]
+        known = {at.name for at in existing}
+        self._folded_locations = {folded(at.name): at.name for at in existing}
+        self.unsellable = frozenset(at.name for at in existing if not at.sellable)
+        self.locations = [name for name in named if name]
+        self.new_locations = [name for name in self.locations if name not in known]
 
-    def note_known(self, items: Iterable[ItemRow]) -> None:
+    async def look_up(self, backend: Backend, *, has_barcode_column: bool) -> None:
+        if len(self.items) > SINGLE_LOOKUPS_MAX:
+            await scan_items(backend, self._note_known)
+        else:
+            for sku in self.items:
+                self._note_known((await backend.query(query_builders.item_rows(sku, None, 1)))[0])
+        if self.has_new:  # A new SKU may be a typo for any existing SKU, or a barcode.
+            # A file that lists barcodes beside its codes has no barcodes among them.
+            has_skus = self._table.is_export or has_barcode_column
+            lookup = await backend.run_blocking(lambda: CodeLookup([] if has_skus else self.new))
+            self._similar = await backend.run_blocking(lambda: dict.fromkeys(map(folded, self.new)))
+            await scan_items(backend, self._note_similar, lookup.note)
+            self.barcodes = await backend.run_blocking(partial(lookup.owners, creates=self.creates))
+
+    def _note_known(self, items: Iterable[ItemRow]) -> None:
         """Record which of these existing items the file mentions."""
         known = self.items
         for item in items:
@@ -78,20 +84,16 @@ class Names:
                 special = item.scale or item.discontinued
                 known[sku] = item if special else self._shared_rows.setdefault(item.unit, item)
 
-    def note_similar(self, items: Iterable[ItemRow]) -> None:
-        """Find existing items whose SKU resembles a new SKU. Call this after `note_known`."""
-        similar = self._similar
-        if not similar:
-            similar.update((folded(sku), None) for sku in self.new)
+    def _note_similar(self, items: Iterable[ItemRow]) -> None:
+        """Find existing items whose SKU resembles a new SKU."""
         for item in items:
             if not self._found and self._create is None:
                 self._others.add(item.sku)
-            key = folded(item.sku)
-            if key in similar:
-                similar[key] = item.sku
+            if (key := folded(item.sku)) in self._similar:
+                self._similar[key] = item.sku
 
     def existing_skus(self) -> dict[str, str]:
-        """Return the SKU that each new code stands for, if any. Call this after `note_similar`.
+        """Return the SKU that each new code stands for, if any.
 
         A code may be a barcode, or differ from a SKU only in padding or Unicode normalization.
         """
@@ -106,8 +108,6 @@ class Names:
     @property
     def new(self) -> list[str]:
         """The SKUs for which no item has been found."""
-        if not self.has_new:
-            return []
         return [sku for sku, item in self.items.items() if item is None]
 
     def is_new(self, sku: str) -> bool:
@@ -115,13 +115,12 @@ class Names:
 
     # --- validation -----------------------------------------------------------------------------
 
-    def validate(
-        self, table: Table, *, receives: bool
-    ) -> tuple[dict[str, Problem], dict[str, Problem]]:
+    def validate(self) -> tuple[Problems, Problems]:
         """Return two dicts: the problems by SKU, and the problems by location.
 
         Raises AnswerNeeded if the SKUs seem to come from the wrong column.
         """
+        table = self._table
         if table.is_export and self._create is None:
             self._create = True
         is_guess = "sku" not in table.columns.mapped and table.heading_for("sku").lower() != "sku"
@@ -130,53 +129,37 @@ class Names:
             is_guess
             and least
             and not table.is_listed
-            and (codes := table.column_with(self._others, least, short_ids=not self._creates))
+            and (codes := table.column_with(self._others, least, short_ids=not self.creates))
         ):
             cause = (
                 "none of the SKUs in the file matches an existing item, but the values in column "
                 f"{codes!r:.60} do"
             )
             answers = [answer("read the SKUs from that column", columns={codes: "sku"})]
-            answers += [_CREATE] if self._creates else []
+            answers += [_CREATE] if self.creates else []
             raise asking(Question("competing_columns", "sku", cause, tuple(answers)))
-        wrong: dict[str, Problem] = {}
+        wrong: Problems = {}
         sentences = self._prose_skus()
         for sku, item in self.items.items():
             if item is None:
-                problem = self._check_new_item(sku, is_sentence=sku in sentences)
-                if problem is not None:
-                    wrong[sku] = problem
-            elif receives and item.discontinued:
-                wrong[sku] = (
-                    ItemDiscontinued.code,
-                    f"item {sku!r} is discontinued; reactivate it or delete the line",
-                )
+                if problem := self._check_new_item(sku, is_sentence=sku in sentences):
+                    wrong[sku] = UnknownItem.code, problem
+            elif item.discontinued and table.layout.kind == "receive":
+                wrong[sku] = discontinued(sku)
         self._similar.clear()  # This can be large.
-        guesses = table.columns.guesses_locations and self._found > 0
-        locations = {at: self._check_location(at, table, guesses) for at in self.new_locations}
-        return wrong, {name: problem for name, problem in locations.items() if problem is not None}
+        causes = {name: self._check_location(name) for name in self.new_locations}
+        return wrong, {name: (UnknownLocation.code, at) for name, at in causes.items() if at}
 
-    def forbidden(self, claims: Claims) -> tuple[dict[str, Problem], dict[str, Problem]]:
-        """Return the items and locations that the credential may not create or change.
-
-        Checking this up front keeps an import from failing halfway with a permission error.
-        """
-        items: dict[str, Problem] = {}
-        locations: dict[str, Problem] = {}
-        if self._creates and not claims.may("catalogue"):
-            lacks = (
-                PermissionDenied.code,
-                f"this line would create an item or location: {claims.lacks('catalogue')}",
-            )
-            items, locations = (
-                dict.fromkeys(self.new, lacks),
-                dict.fromkeys(self.new_locations, lacks),
-            )
+    def add_forbidden(self, claims: Claims, items: Problems, locations: Problems) -> None:
+        """Add the names that a credential may not use, so that no import fails halfway."""
+        if self.creates and not claims.may("catalogue"):
+            text = f"this line would create an item or location: {claims.lacks('catalogue')}"
+            items.update(dict.fromkeys(self.new, (PermissionDenied.code, text)))
+            locations.update(dict.fromkeys(self.new_locations, (PermissionDenied.code, text)))
         for location in self.locations if claims.locations else ():
             if location not in claims.locations:
                 may = f"{claims.name} may change stock only at {', '.join(claims.locations)}"
                 locations[location] = PermissionDenied.code, f"{may}, not at {location}"
-        return items, locations
 
     def _prose_skus(self) -> frozenset[str]:
         """Return the new SKUs that look like sentences.
@@ -186,95 +169,99 @@ class Names:
         """
         found = [sku for sku in self.items if sku.count(" ") > 1 or sku.endswith(":")]
         is_usual = 3 * len(found) > len(self.items) or not all(map(self.is_new, found))
-        return frozenset(() if is_usual else found)
+        return frozenset(() if is_usual or not self.creates else found)
 
-    def _check_new_item(self, sku: str, *, is_sentence: bool) -> Problem | None:
+    def _check_new_item(self, sku: str, *, is_sentence: bool) -> str | Question | None:
         similar = self._similar.get(folded(sku))
         if owners := self.barcodes.get(sku):
             listed = ", ".join(map(repr, owners[:5]))
-            return UnknownItem.code, (
+            return (
                 f"barcode {sku!r} belongs to several items ({listed}); enter the SKU instead, or "
                 "remove the barcode from all but one item"
             )
-        if self._creates and self._create:
+        if self.creates and self._create:
             return None
-        if similar is None and self._creates:
+        if similar is None and self.creates:
             # Two new SKUs in the file may also be variants of each other. The first one wins.
             self._similar[folded(sku)] = sku
-        text: str | Question
         if similar is not None:
-            text = self._did_you_mean(repr(sku), similar)
-        elif damage := describe_damage(sku):
-            text = f"unknown item {sku!r}: {damage}"
-        elif is_total(sku):
-            text = f"unknown item {sku!r}; if this line is a total, delete it"
-        elif (
-            is_blank(sku)
-            or (is_sentence and self._creates)
-            or not any(map(str.isalnum, sku))  # This is a row of dashes or a table border.
-        ):
+            return self._did_you_mean(repr(sku), similar)
+        if damage := describe_damage(sku):
+            return f"unknown item {sku!r}: {damage}"
+        if is_total(sku):
+            return f"unknown item {sku!r}; if this line is a total, delete it"
+        is_border = not any(map(str.isalnum, sku))
+        if is_blank(sku) or is_sentence or is_border:
             text = f"{sku!r} does not look like a SKU; correct it or delete the line"
-            if is_sentence and self._creates:
-                text = Question("create", "", text, (_CREATE,))
-        elif sku in self.barcodes:
+            return creating(text) if is_sentence else text
+        if sku in self.barcodes:
             text = (
                 f"unknown item {sku!r}: no item has this SKU or barcode; add the barcode to its "
                 "item, or correct the line"
             )
-            if self._creates and self._create is None:
-                text = Question("create", "", text, (_CREATE,))
-        elif not self._creates:
-            text = f"unknown item {sku!r}; correct the SKU, or import the items first"
-        elif self._create is False:
-            text = (
+            return creating(text) if self.creates and self._create is None else text
+        if not self.creates:
+            return f"unknown item {sku!r}; correct the SKU, or import the items first"
+        if self._create is False:
+            return (
                 f"unknown item {sku!r}, and creating items is turned off; correct the SKU or "
                 "create the item first"
             )
-        else:
-            return None
-        return UnknownItem.code, text
+        return None
 
-    def _check_location(self, name: str, table: Table, guessed: bool) -> Problem | None:
-        if self._creates and self._create:
+    def _check_location(self, name: str) -> str | Question | None:
+        if self.creates and self._create:
             return None
-        similar = self._folded_locations.get(folded(name))
-        text: str | Question
-        if similar is not None:
-            text = self._did_you_mean(f"location {name!r}", similar)
-        elif not self._creates:
-            text = f"unknown location {name!r}; correct the name or create the location first"
-        elif self._create is False:
-            text = (
+        if similar := self._folded_locations.get(folded(name)):
+            return self._did_you_mean(f"location {name!r}", similar)
+        if not self.creates:
+            return f"unknown location {name!r}; correct the name or create the location first"
+        if self._create is False:
+            return (
                 f"unknown location {name!r}, and creating locations is turned off; correct the "
                 "name or create the location first"
             )
-        elif guessed or is_blank(name) or (name.casefold() in YES | NO and not name.isdigit()):
-            cause = f"unknown location {name!r}"
-            text = Question("create", "", cause, (_CREATE,))
-            if ignored := ignoring(table, "location", f"book every line at {MAIN!r}"):
-                text = Question("column", ignored[0], cause, (_CREATE, ignored[1]))
-        else:
-            return None
-        return UnknownLocation.code, text
+        is_guess = self._table.columns.guesses_locations and self._found > 0
+        if is_guess or is_blank(name) or (name.casefold() in YES | NO and not name.isdigit()):
+            cause, effect = f"unknown location {name!r}", f"book every line at {MAIN!r}"
+            return ignoring(self._table, "location", cause, effect, _CREATE) or creating(cause)
+        return None
 
     def _did_you_mean(self, new: str, known: str) -> str | Question:
         cause = f"{new} does not exist; did you mean {known!r}?"
-        if not self._creates:
+        if not self.creates:
             return f"{cause} Correct it, or create it first."
-        return Question("create", "", f"{cause} If so, correct the file", (_CREATE,))
+        return creating(f"{cause} If so, correct the file")
 
 
-def ignoring(table: Table, name: str, effect: str) -> tuple[str, Answer] | None:
-    """Return the heading of the column `name` and the answer that ignores it, if there is one."""
+async def scan_items(backend: Backend, *callbacks: Callable[[Sequence[ItemRow]], None]) -> None:
+    """Pass every item in the catalog to the callbacks, one page at a time."""
+    after: str | None = None
+    while True:
+        items, after = await backend.query(query_builders.item_rows("", after, LIMITS.page_rows))
+        for callback in callbacks:
+            await backend.run_blocking(partial(callback, items))
+        if after is None:
+            return
+
+
+def discontinued(sku: str) -> Problem:
+    return ItemDiscontinued.code, f"item {sku!r} is discontinued; reactivate it or delete the line"
+
+
+def creating(cause: str) -> Question:
+    return Question("create", "", cause, (_CREATE,))
+
+
+def ignoring(table: Table, name: str, cause: str, effect: str, *others: Answer) -> Question | None:
+    """Return a question that offers to ignore the column `name`, if the file has that column."""
     if not (heading := table.heading_for(name)):
         return None
-    listed = table.options.columns
-    columns = (
-        ["" if each == name else each for each in listed]
-        if isinstance(listed, Sequence)
-        else {heading: ""}
-    )
-    return heading, answer(f"ignore the column {heading!r:.60} and {effect}", columns=columns)
+    columns: object = {heading: ""}
+    if isinstance(table.options.columns, Sequence):
+        columns = ["" if each == name else each for each in table.options.columns]
+    way = answer(f"ignore the column {heading!r:.60} and {effect}", columns=columns)
+    return Question("column", heading, cause, (*others, way))
 
 
 def _plain(code: str) -> str:

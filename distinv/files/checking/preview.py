@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from decimal import Decimal
 from heapq import nlargest
-from operator import itemgetter
 from typing import TypeAlias
 
 from distinv.api import query_builders
 from distinv.api.backend import Backend
+from distinv.files.checking.names import Names
+from distinv.files.checking.units import Units
 from distinv.files.reading.import_rows import ImportKind, ImportRow
-from distinv.inventory.protocol.outcomes import LevelRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import LevelChange, Shortage
 
@@ -26,35 +27,32 @@ def key_of(row: ImportRow) -> Key:
 
 
 class Preview:
-    """Simulates an import against the current levels.
+    """Simulates an import against the current levels."""
 
-    Shortages are checked if `checks_stock` is true.
-    """
-
-    def __init__(self, kind: ImportKind, *, checks_stock: bool) -> None:
-        self._kind = kind
-        self._sign = -1 if kind == "orders" else 1
-        self.needs_levels = kind == "set" or (checks_stock and kind in ("adjust", "orders"))
-        self._checks_stock = checks_stock
+    def __init__(self, kind: ImportKind, names: Names, units: Units, *, checks_stock: bool) -> None:
+        self._kind, self._names, self._units = kind, names, units
+        self._checks_stock = checks_stock and kind in ("set", "adjust", "orders")
         self._levels: dict[Key, tuple[int, int]] = {}
-        """On-hand and available quantity, by SKU and location.
-
-        A `set` import discards entries that it no longer needs.
-        """
+        """The on-hand quantity before the import, and the available quantity so far."""
         self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)
-        """Net stock change by location and SKU. Empty for a `set` import."""
-        self._set: list[tuple[int, str, str, int, int]] = []
-        """The largest changes of a `set` import, as (size, SKU, location, before, after)."""
-        self._changed = 0
-        self.totals: defaultdict[str, int] = defaultdict(int)
+        """Net stock change by location and SKU."""
+        self._totals: Counter[tuple[str, str, int]] = Counter()
+        """Sum of the quantities by location, unit and scale."""
+        self.changed = 0
+        """Number of levels that change."""
 
     def unknown(self, rows: Iterable[ImportRow]) -> list[Key]:
         """Return the levels that must be loaded before these rows can be simulated."""
-        if not self.needs_levels:
-            return []
-        if self._kind == "set":
-            self._levels = {}
-        return [key for key in dict.fromkeys(map(key_of, rows)) if key not in self._levels]
+        if self._kind == "set":  # No level occurs again, so only the largest changes are kept.
+            largest, self._levels, self._moved = self._largest(), {}, defaultdict(dict)
+            for (sku, location), change in largest.items():
+                self._moved[location][sku] = change
+        return self._missing(map(key_of, rows)) if self._checks_stock or self._kind == "set" else []
+
+    def _missing(self, keys: Iterable[Key]) -> list[Key]:
+        is_new, new_locations = self._names.is_new, set(self._names.new_locations)
+        keys = [key for key in dict.fromkeys(keys) if key not in self._levels]
+        return [(sku, at) for sku, at in keys if not is_new(sku) and at not in new_locations]
 
     async def load(self, backend: Backend, keys: Sequence[Key]) -> None:
         for at in range(0, len(keys), LIMITS.lines_per_command):
@@ -65,79 +63,55 @@ class Preview:
                     free = max(0, free - each.waiting)
                 self._levels[each.sku, each.location] = each.on_hand, free
 
-    # --- rows -----------------------------------------------------------------------------------
-
     def simulate(self, rows: Sequence[ImportRow]) -> list[Shortage]:
         """Simulate the rows of one operation, and return the shortages.
 
         In an import of orders, a shortage cancels the whole order. In other imports, it cancels
         only the rows that lack stock.
         """
-        if self._kind == "set":
-            # Only the servers can compare a count with the stock at its time.
-            return self._simulate_set([row for row in rows if row.about.occurred is None])
-        taken: dict[Key, int] = {}
+        is_set, sign = self._kind == "set", -1 if self._kind == "orders" else 1
+        changes: defaultdict[Key, int] = defaultdict(int)
         for row in rows:
-            key = row.sku, row.location
-            taken[key] = taken.get(key, 0) + self._sign * row.quantity
+            if not is_set:
+                changes[key_of(row)] += sign * row.quantity
+            elif row.about.occurred is None:  # Only the servers know the stock at an earlier time.
+                changes[key_of(row)] = row.quantity - self._levels.get(key_of(row), (0, 0))[0]
         short = []
-        if self.needs_levels:
-            for key, change in sorted(taken.items()):
-                free = self._levels.get(key, (0, 0))[1]
-                if change < 0 and -change > free:
-                    short.append(Shortage(*key, -change, free))
-                    del taken[key]
-            if short and self._kind == "orders":
-                return short
-        for key, change in taken.items():
-            sku, location = key
-            moved = self._moved[location]
-            moved[sku] = moved.get(sku, 0) + change
-            self.totals[location] += change
-            if self.needs_levels:
-                on_hand, free = self._levels.get(key, (0, 0))
-                self._levels[key] = on_hand, free + change
+        for key, change in list(changes.items()) if self._checks_stock else ():
+            if change < 0 and -change > (free := self._levels.get(key, (0, 0))[1]):
+                short.append(Shortage(*key, -changes.pop(key), free))
+        if not short or self._kind != "orders":
+            for key, change in changes.items():
+                self._move(*key, change)
         return short
 
-    def _simulate_set(self, rows: Sequence[ImportRow]) -> list[Shortage]:
-        short, largest = [], self._set
-        least = largest[-1][0] if len(largest) == LARGEST else 0
-        for row in rows:
-            on_hand, free = self._levels.get((row.sku, row.location), (0, 0))
-            change = row.quantity - on_hand
-            if self._checks_stock and -change > free:
-                short.append(Shortage(row.sku, row.location, -change, free))
-                continue
-            self.totals[row.location] += row.quantity
-            if change:
-                self._changed += 1
-                if abs(change) > least:
-                    largest.append((abs(change), row.sku, row.location, on_hand, row.quantity))
-        self._set = nlargest(LARGEST, largest, key=itemgetter(0))
-        return short
+    def _move(self, sku: str, location: str, change: int) -> None:
+        on_hand, free = self._levels.get((sku, location), (0, 0))
+        if self._checks_stock:
+            self._levels[sku, location] = on_hand, free + change
+        before = self._moved[location].get(sku, 0)
+        self._moved[location][sku] = before + change
+        self.changed += bool(before + change) - bool(before)
+        item = self._names.items.get(sku)
+        unit = (item.unit, item.scale) if item else (self._units.of_new_items.get(sku, "each"), 0)
+        self._totals[location, *unit] += on_hand + change if self._kind == "set" else change
 
-    # --- results --------------------------------------------------------------------------------
+    def totals(self) -> dict[str, dict[str, Decimal]]:
+        """See `ImportReport.totals`."""
+        totals: dict[str, dict[str, Decimal]] = {}
+        for (location, unit, scale), total in self._totals.items():
+            by_unit = totals.setdefault(location, {})
+            by_unit[unit] = by_unit.get(unit, 0) + Decimal(total).scaleb(-scale)
+        return totals
 
-    @property
-    def changed(self) -> int:
-        """Number of levels that change."""
-        return self._changed or sum(
-            [change != 0 for moved in self._moved.values() for change in moved.values()]
-        )
+    def _largest(self) -> dict[Key, int]:
+        moved = self._moved.items()
+        changes = (((sku, at), by) for at, skus in moved for sku, by in skus.items() if by)
+        return dict(nlargest(LARGEST, changes, key=lambda each: abs(each[1])))
 
-    def largest(self) -> list[Key]:
-        """Return the (SKU, location) pairs whose stock changes the most."""
-        keys = ((sku, location) for location, moved in self._moved.items() for sku in moved)
-        return nlargest(LARGEST, keys, key=lambda key: abs(self._moved[key[1]][key[0]]))
-
-    def changes(self, levels: Iterable[LevelRow]) -> tuple[LevelChange, ...]:
-        """Return the largest stock changes.
-
-        `levels` must hold the current levels of the pairs that `largest` returns.
-        """
-        if self._kind == "set":
-            return tuple([LevelChange(*change[1:]) for change in self._set])
-        moved = [(at, self._moved[at.location][at.sku]) for at in levels]
-        return tuple(
-            LevelChange(at.sku, at.location, at.on_hand, at.on_hand + by) for at, by in moved if by
-        )
+    async def largest_changes(self, backend: Backend) -> list[LevelChange]:
+        """Return the largest changes. Call this before any of them is booked."""
+        largest = await backend.run_blocking(self._largest)
+        await self.load(backend, self._missing(largest))
+        before = {key: self._levels.get(key, (0, 0))[0] for key in largest}
+        return [LevelChange(*key, before[key], before[key] + by) for key, by in largest.items()]

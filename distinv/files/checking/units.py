@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 
 import msgspec
 
@@ -22,22 +23,16 @@ class Units:
     """Converts the quantities in one file to each item's smallest unit."""
 
     def __init__(
-        self,
-        table: Table,
-        items: Mapping[str, ItemRow | None],
-        in_units: bool | None,
+        self, table: Table, items: Mapping[str, ItemRow | None], in_units: bool | None
     ) -> None:
         """Set up the conversion for one file.
 
         If `in_units` is True, 25 means 25 kg. If it is False, 25 means 25 g. If it is None, the
         unit is detected. A file with distinv's own headings defaults to the smallest unit.
         """
-        self._number_format = table.number_format
         self._table = table
         self._items = items
-        self.scaled_items = {
-            sku: item for sku, item in items.items() if item is not None and item.scale
-        }
+        self.scaled_items = {sku: item for sku, item in items.items() if item and item.scale}
         self.in_units = in_units
         self.defaults_to_smallest = table.is_plain
         self.of_new_items: dict[str, str] = {}
@@ -46,29 +41,20 @@ class Units:
         """Message that tells the user which unit the import assumed, if any."""
 
     def infer_unit(self, rows: Iterable[ImportRow]) -> None:
-        """Set `in_units` if the file gives a fractional quantity for an item that allows
-        decimals.
-        """
-        if self.in_units is not None or not self.scaled_items:
-            return
-        for row in rows:
-            if row.written and row.sku in self.scaled_items:
-                try:
-                    written = self._number_format.read(row.written)
-                except InvalidQuantity:
-                    continue
-                if not written.is_whole:
+        """Set `in_units` if the file has a fraction for an item that allows decimals."""
+        for row in rows if self.in_units is None and self.scaled_items else ():
+            with suppress(InvalidQuantity):
+                if row.sku in self.scaled_items and not self._number(row).is_whole:
                     self.in_units = True
                     return
 
+    def _number(self, row: ImportRow) -> ParsedNumber:
+        read = self._table.number_format.read
+        return read(row.written) if row.written else ParsedNumber(row.quantity, 0)
+
     def convert(self, row: ImportRow) -> ImportRow:
         """Return the row with its quantity in the item's smallest unit. Raises InvalidQuantity."""
-        item = self.scaled_items.get(row.sku)
-        if item is None and not row.written and not row.unit:
-            return row
-        written = (
-            self._number_format.read(row.written) if row.written else ParsedNumber(row.quantity, 0)
-        )
+        item, written = self.scaled_items.get(row.sku), self._number(row)
         if item is None:
             quantity = written.times(0)
             if unit := written.unit or row.unit:
@@ -94,7 +80,7 @@ class Units:
             own = self.of_new_items.get(row.sku, unit)
         else:
             own = self.of_new_items.setdefault(row.sku, unit)
-        if not _is_same(unit, own) and not {folded, own.casefold()} <= PIECES:
+        if folded != own.casefold() and not {folded, own.casefold()} <= PIECES:
             stated = f"{_shown(row)} {unit}" if is_in_column else row.written
             cause = (
                 f"cannot convert {stated!r:.60} to a quantity of {row.sku!r}, whose unit is "
@@ -103,22 +89,18 @@ class Units:
             raise self._wrong_unit(cause, is_in_column=is_in_column)
 
     def _wrong_unit(self, cause: str, *, is_in_column: bool) -> InvalidQuantity:
-        ignored = ignoring(self._table, "unit", "take the numbers as they are")
-        if ignored is None or not is_in_column:
-            return InvalidQuantity(cause)
-        return UnclearQuantity.of(Question("column", ignored[0], cause, ignored[1:]))
+        asked = ignoring(self._table, "unit", cause, "take the numbers as they are")
+        return UnclearQuantity.of(asked) if asked and is_in_column else InvalidQuantity(cause)
 
     def _scale_quantity(self, row: ImportRow, written: ParsedNumber, item: ItemRow) -> int:
         stated = written.unit or row.unit
-        in_units = self.in_units
-        if stated and not _is_same(stated, item.unit):
+        in_units = True if stated else self.in_units
+        if stated and stated.casefold() != item.unit.casefold():
             cause = (
                 f"{row.sku!r} is measured in {item.unit!r}, but this line uses {stated!r:.60}; "
                 "convert the quantity"
             )
             raise self._wrong_unit(cause, is_in_column=not written.unit)
-        if stated:
-            in_units = True
         if in_units is None and written.digits:
             smallest = f"{10**-item.scale:.{item.scale}f} {item.unit}"
             if not self.defaults_to_smallest or written.places:
@@ -148,7 +130,3 @@ class Units:
 def _shown(row: ImportRow) -> str:
     """Return the quantity as the user sees it in the file."""
     return row.written.removeprefix("=") or str(row.quantity)
-
-
-def _is_same(one: str, other: str) -> bool:
-    return one.casefold() == other.casefold()

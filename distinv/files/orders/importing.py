@@ -56,7 +56,6 @@ class OrderImport(Import):
     """An import whose commands are identified by their order, and not by their place in a file."""
 
     first_pass: OrderPass
-    is_batched = False
 
     def _first_pass(self) -> FirstPass:
         options = self._table.options

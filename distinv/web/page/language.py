@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Mapping
+from decimal import Decimal
 from importlib.resources import files
 
 from attrs import frozen
@@ -50,10 +51,13 @@ class Language:
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
         """Format a quantity in the item's unit."""
-        amount = (item or Item("")).from_units(quantity).normalize()
-        text = format(amount, "+,f" if signed and quantity else ",f")
+        item = item or Item("")
+        return self.amount(item.from_units(quantity), item.unit, signed=signed)
+
+    def amount(self, amount: Decimal, unit: str, *, signed: bool = False) -> str:
+        text = format(amount.normalize(), "+,f" if signed and amount else ",f")
         text = text.translate(str.maketrans(".,-", f"{self.decimal}{self.thousands}−"))
-        return text if item is None or item.unit in ("each", "") else f"{text}\xa0{item.unit}"
+        return text if unit in ("each", "") else f"{text}\xa0{unit}"
 
     def entry(self, quantity: int, item: Item) -> str:
         """Format a quantity as the text of an input field."""
