@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import sys
+import termios
+import tty
 from collections.abc import Callable, Sequence
+from select import select
 from typing import Any
 
 from distinv.cli.output import print_table, say
@@ -12,10 +15,16 @@ from distinv.files.questions import QUESTIONS_SHOWN
 from distinv.layout_review import LayoutReview
 from distinv.model import Answer, ImportReport, Question
 
+ATTENDANCE_S = 60
+"""Time to wait for a first key. Scripts, `ssh -t` and CI jobs have a terminal but no person."""
 _HELP = (
     "Change a role with NUMBER=ROLE, as in 1=sku. You can also enter location=NAME, encoding=NAME, "
     "decimal=MARK, or scans=yes if each line is one unit."
 )
+
+
+class Unattended(Exception):
+    """Nobody has reacted to the first prompt."""
 
 
 def confirm(
@@ -23,7 +32,7 @@ def confirm(
 ) -> ImportReport | None:
     """Return the preview that the person has confirmed, or None if there was nothing to ask.
 
-    Raises InvalidRequest if the file is unreadable, or if the person quits.
+    Raises InvalidRequest if the file is unreadable or the person quits, and Unattended.
     """
     has_asked = False
     while True:
@@ -41,13 +50,15 @@ def confirm(
         is_open = any(each.answers for each in questions) and not may_skip
         if review.is_settled and not (has_asked or is_open):
             return None
-        has_asked = True
         _show_columns(review)
         if report is not None:
             show(report)
         elif problem:
             say(f"problem: {problem}")
-        changes = _read(review, _offer(questions), may_confirm=report is not None)
+        changes = _read(
+            review, _offer(questions), may_confirm=report is not None, is_first=not has_asked
+        )
+        has_asked = True
         if not changes:
             return report
         review.change(changes)
@@ -76,13 +87,18 @@ def _offer(questions: Sequence[Question]) -> dict[str, Answer]:
     return offered
 
 
-def _read(review: LayoutReview, offered: dict[str, Answer], *, may_confirm: bool) -> dict[str, Any]:
+def _read(
+    review: LayoutReview, offered: dict[str, Answer], *, may_confirm: bool, is_first: bool
+) -> dict[str, Any]:
     """Return the changes that the person enters, which are empty for a confirmation."""
     columns = review.layout.columns if review.layout else {}
     labels = {str(at): label for at, label in enumerate(columns, 1)}
     ways = ["y to confirm"] * may_confirm + ["an answer such as a1"] * bool(offered)
     while True:
         say(f"Enter {', '.join([*ways, 'a change'])}, or q to quit:")
+        if is_first:
+            _wait_for_person()
+            is_first = False
         name, equals, value = map(str.strip, (sys.stdin.readline() or "q").partition("="))
         name = name.lower()
         if name in ("q", "quit", "n", "no"):
@@ -98,3 +114,17 @@ def _read(review: LayoutReview, offered: dict[str, Answer], *, may_confirm: bool
         if labels and name == "scans" and value in ("yes", "no"):
             return {name: value == "yes"}
         say(f"Choose one of these roles: {', '.join(review.roles)}." if name in labels else _HELP)
+
+
+def _wait_for_person() -> None:
+    """Raise Unattended unless somebody starts to type."""
+    say(f"(The import runs unattended in {ATTENDANCE_S} s. Press Enter for more time.)")
+    if select([0], [], [], ATTENDANCE_S)[0]:
+        return
+    mode = termios.tcgetattr(0)
+    try:
+        tty.setcbreak(0, termios.TCSANOW)  # This reveals a line that is only partly typed.
+        if not select([0], [], [], 0)[0]:
+            raise Unattended
+    finally:
+        termios.tcsetattr(0, termios.TCSANOW, mode)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from distinv.cli.confirming import confirm
+from distinv.cli.confirming import Unattended, confirm
 from distinv.cli.mapping import old_mappings
 from distinv.cli.options import with_client
 from distinv.cli.output import say
@@ -23,11 +23,22 @@ from distinv.layout import Layout
 from distinv.layout_review import LayoutReview, config_folder, save_layout
 from distinv.model import Answer, ImportReport
 
+Show = Callable[[ImportReport], None]
+
 
 def import_by_layout(
-    options: argparse.Namespace, given: dict[str, Any], show: Callable[[ImportReport], None]
+    options: argparse.Namespace, given: dict[str, Any], show: Show
 ) -> ImportReport:
     """Import the file with the `given` arguments of `import_file`. `show` prints a preview."""
+    if _is_attended(options):
+        with suppress(Unattended):
+            return _run(options, given, show)
+        say("note: nobody answered; pass --layout or --guess to skip the wait", to=sys.stderr)
+    return _run(options, given, None)
+
+
+def _run(options: argparse.Namespace, given: dict[str, Any], show: Show | None) -> ImportReport:
+    """Choose the layout and import. Without `show`, there is no person to ask."""
     if not options.remember:
         return _import(options, given if options.layout else _reviewed(options, given, show))
     name = quote(os.fsencode(options.remember), safe="")
@@ -45,9 +56,7 @@ def import_by_layout(
             report = _import(options, Answer("", given).added_to(known))
     elif old or options.layout:
         report = _import(options, given if options.layout else Answer("", given).added_to(old))
-    elif (
-        options.dry_run or _is_attended(options) or {*given} & {*Layout.__annotations__} - {"kind"}
-    ):
+    elif options.dry_run or show or {*given} & {*Layout.__annotations__} - {"kind"}:
         report = _import(options, _reviewed(options, given, show))
     else:
         raise InvalidRequest(
@@ -68,11 +77,11 @@ def _is_attended(options: argparse.Namespace) -> bool:
 
 
 def _reviewed(
-    options: argparse.Namespace, given: dict[str, Any], show: Callable[[ImportReport], None]
+    options: argparse.Namespace, given: dict[str, Any], show: Show | None
 ) -> dict[str, Any]:
     """Add the layout that a person confirms now, or has confirmed for these headings before."""
     review = LayoutReview(given, config_folder() / "layouts" / "confirmed")
-    if options.guess or options.columns or not (_is_attended(options) or review.saved()):
+    if options.guess or options.columns or not (show or review.saved()):
         return given
     locations = with_client(options, lambda client: client.list_locations())
     open_file = partial(review.open, Path(options.file), [each.name for each in locations])
@@ -81,7 +90,7 @@ def _reviewed(
         open_file()
         return _import(options, review.arguments | {"dry_run": True, "refused_to": None})
 
-    if not _is_attended(options):
+    if show is None:
         open_file()
         if not review.is_saved:
             return given

@@ -10,6 +10,11 @@ from contextlib import suppress
 
 import pytest
 
+WITHOUT_WAIT = """
+import runpy, distinv.cli.confirming
+distinv.cli.confirming.ATTENDANCE_S = 0
+runpy.run_module("distinv", run_name="__main__")
+"""
 FOREIGN = "Tuote;Erä;Toimipiste;Jäljellä;Huom\n"
 
 
@@ -28,14 +33,14 @@ def unattended(shop, file):
 def at_terminal(one_server, file):
     """Return a function that imports the file, types lines and then Ctrl+D."""
 
-    def run(*lines):
+    def run(*lines, end="\x04"):
         ours, theirs = pty.openpty()
-        command = [sys.executable, "-m", "distinv", "import", file, "--kind", "set"]
+        os.write(ours, "\n".join([*lines, end]).encode())
+        command = [sys.executable, "-c", WITHOUT_WAIT, "import", file, "--kind", "set"]
         with subprocess.Popen(
             [*command, *one_server.client_arguments], stdin=theirs, stdout=theirs, stderr=theirs
         ) as process:
             os.close(theirs)
-            os.write(ours, "\n".join([*lines, "\x04"]).encode())
             shown = b""
             with suppress(OSError):
                 while part := os.read(ours, 4096):
@@ -95,3 +100,20 @@ def test_mapping_of_an_earlier_release_still_allows_new_columns(shop, file, unat
     for units, text in enumerate(["Ding,Zahl\nriisi,1\n", "Ding,Zahl,Price\nriisi,2,3.50\n"], 1):
         file.write_text(text)
         assert (unattended("--remember", "erp").status, on_hand(shop, "riisi")) == (0, units)
+
+
+def test_terminal_without_a_person_runs_unattended(shop, file, at_terminal):
+    file.write_text("Code,Stock\nhunaja,4\n")
+    status, shown = at_terminal(end="")
+    assert (status, on_hand(shop, "hunaja"), [*file.parent.rglob("*.toml")]) == (0, 4, [])
+    assert "guessed the roles" in shown
+
+
+def test_partly_typed_line_shows_that_a_person_is_present():
+    ours, theirs = pty.openpty()
+    os.write(ours, b"3=loc")
+    code = "from distinv.cli import confirming as c; c.ATTENDANCE_S = 0; c._wait_for_person()"
+    status = subprocess.run([sys.executable, "-c", code], stdin=theirs).returncode
+    assert (status, os.read(theirs, 9) if not status else b"") == (0, b"3=loc")
+    os.close(ours)
+    os.close(theirs)
