@@ -506,6 +506,16 @@ def test_line_numbers_do_not_become_items(store: InventoryStore, tmp_path: Path,
     assert changes(store) == {"P-7": 5, "P-9": 6}
 
 
+def test_pack_word_beside_each_is_a_question_only_with_a_size(
+    store: InventoryStore, tmp_path: Path
+) -> None:
+    text = "sku,quantity,Packaging / CUP,3,{} / JUG,4,Each"
+    with pytest.raises(AnswerNeeded, match="packs"):
+        store.import_file(written(tmp_path, text.format("Box of 6")), kind="receive")
+    report = store.import_file(written(tmp_path, text.format("Box")), kind="receive")
+    assert (report.applied, report.unconfirmed) == (2, ("Packaging",))
+
+
 def test_numbered_items_without_other_codes_are_created(
     store: InventoryStore, tmp_path: Path
 ) -> None:

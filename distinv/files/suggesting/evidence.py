@@ -222,7 +222,8 @@ class Evidence:
         packs = {word for word in column.words if _PACKS & {*words_in(word)}}
         rest = {word.casefold().strip(" .") for word in {*column.words} - packs}
         is_unit = column.topic == "pack" or heading_of(column.label).endswith((*GROUPS["unit"][0],))
-        if packs and (is_unit or (rest and rest <= PIECES)) and not column.beside("unit"):
+        is_sized = rest and rest <= PIECES and re.search(r"\d|doz|dutz", " ".join(packs), re.I)
+        if packs and (is_unit or is_sized) and not column.beside("unit"):
             return column.ask("may say that the quantities are packs", unit="read it as the unit")
         return None
 
