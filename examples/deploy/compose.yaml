@@ -5,7 +5,7 @@ x-common: &common
   build:
     context: ../..
     dockerfile: examples/deploy/Containerfile
-  environment:
+  environment: &environment
     DISTINV_CLUSTER: shop
     DISTINV_KEY: /run/secrets/key
   restart: unless-stopped
@@ -42,11 +42,16 @@ services:
     command: web --bind 0.0.0.0:8080 --discovery dns:servers
     secrets: [{source: web-key, target: key}]
     ports: ["127.0.0.1:8080:8080"]
+    environment:
+      <<: *environment
+      XDG_CONFIG_HOME: /data  # The page saves the layouts of uploaded files here.
+    volumes: ["layouts:/data"]
 
 volumes:
   data-1:
   data-2:
   data-3:
+  layouts:
 
 secrets:
   cluster-key: {file: shop.key}

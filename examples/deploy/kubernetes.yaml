@@ -134,6 +134,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - {name: layouts, emptyDir: {}}  # Use a volume claim to keep them when the pod is replaced.
         - name: key
           secret:
             secretName: distinv
@@ -153,6 +154,8 @@ spec:
             - --bind=0.0.0.0:8080
             - --discovery=dns:distinv
             - --log-format=json
+          env:  # The page saves the layouts of uploaded files here.
+            - {name: XDG_CONFIG_HOME, value: /data}
           ports:
             - {name: http, containerPort: 8080}
           readinessProbe:  # Avoid /readyz, so that the live page stays reachable during an outage.
@@ -163,4 +166,5 @@ spec:
             limits: {memory: 1Gi}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            - {name: layouts, mountPath: /data}
             - {name: key, mountPath: /etc/distinv, readOnly: true}

@@ -45,6 +45,15 @@ def test_deployment_command_lines_parse(monkeypatch):
     assert [make_parser().parse_args(command).cluster for command in commands] == ["shop"] * 8
 
 
+def test_read_only_web_containers_have_a_volume_for_layouts():
+    web = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]["web"]
+    assert f"layouts:{web['environment']['XDG_CONFIG_HOME']}" in web["volumes"]
+    *_, deployment = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
+    (web,) = deployment["spec"]["template"]["spec"]["containers"]
+    folder = next(each["value"] for each in web["env"] if each["name"] == "XDG_CONFIG_HOME")
+    assert {"name": "layouts", "mountPath": folder} in web["volumeMounts"]
+
+
 def test_kubernetes_never_takes_down_a_second_server():
     """Only evictions respect the disruption budget; rolling updates of a Parallel set do not."""
     manifest = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
