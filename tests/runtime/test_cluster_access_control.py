@@ -81,6 +81,27 @@ async def test_till_credential_can_only_read_and_sell(tmp_path: Path) -> None:
         assert not (await seller.cluster()).keys
 
 
+async def test_till_can_undo_imported_sales_but_no_other_import(tmp_path: Path) -> None:
+    shop, path = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1"), tmp_path / "file.csv"
+    async with (
+        running(*[shop.server(number) for number in range(3)]),
+        shop.client("boss", key=KEY) as boss,
+        shop.client(None, key=write_credential(till()).encode()) as seller,
+    ):
+        await boss.put_item("MUG")
+        path.write_text("reference,sku,quantity\n17,MUG,3\n")
+        delivery = await boss.import_file(path, kind="receive")
+        sale = await seller.import_file(path, kind="orders")
+        path.write_text("reference,sku,quantity\n17-R,MUG,-1\n")
+        back = await seller.import_file(path, kind="orders")
+        for report in delivery, back:
+            with pytest.raises(PermissionDenied):
+                await seller.undo_import(report.import_id)
+        assert await seller.available("MUG") == 1
+        await seller.undo_import(sale.import_id)
+        assert await seller.available("MUG") == 3
+
+
 async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="with the name 'boss'; omit the name"):
         InventoryClient("shop", name="boss", key=till())

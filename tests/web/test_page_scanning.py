@@ -325,3 +325,19 @@ async def test_applied_stocktake_can_be_undone(shop):
     assert "Booked: −3." in done.text
     assert "Undone." in (await done.undo()).text
     assert await on_hand(shop) == 5
+
+
+async def test_scan_screen_understands_every_form_of_a_barcode(shop):
+    await shop.client.put_item("GUM", barcodes=["042100005264"])
+    await shop.client.put_item("BOOK", barcodes=["9780306406157"])
+    forms = {
+        EAN[1:]: "MUG",
+        f"]E00{EAN}": "MUG",
+        f"(01)00{EAN}(10)L7": "MUG",
+        f"]C10100{EAN}10L7\x1d17290101": "MUG",
+        f"https://id.example/01/00{EAN}/10/L7": "MUG",
+        "04252614": "GUM",
+        "978-0-306-40615-7": "BOOK",
+    }
+    found = {code: (await (await visit(shop)).scan(code)).lines for code in forms}
+    assert found == {code: [(sku, "1")] for code, sku in forms.items()}
