@@ -66,6 +66,8 @@ class Layout:
     encoding: str | None = None
     separator: str | None = None
     decimal: Literal[".", ","] | None = None
+    prices: tuple[str, ...] = ()
+    """Headings of the columns whose numbers reveal the decimal mark if `decimal` is None."""
     sheet: str | None = None
     heading_row: int = 1
     """Line near which the headings are expected. With 0, the columns are `column 1` and so on."""

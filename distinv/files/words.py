@@ -21,6 +21,11 @@ MONTHS = words_of(
 
 YES = words_of("yes true ja wahr oui vrai si sí sì verdadero vero 1")
 NO = words_of("no false nein falsch non faux falso 0")
+_FLAGS = dict.fromkeys((*YES, "y", "j", "x", "sim", "tak"), True)
+_FLAGS |= dict.fromkeys((*NO, "n", "nee", "não", "nie", "nej"), False)
+
+BLANKS = words_of(r"- -- – — ? n/a n.a. na nan null none \n") | frozenset(("", "not stocked"))
+"""Lowercase cell contents that mean "no value"."""
 
 FRACTIONAL_UNITS = words_of(
     "kg kgs kilogram kilo g gr gram l lt ltr liter litre litro m meter metre metro lb lbs"
@@ -39,12 +44,9 @@ PACKS = words_of(
 )
 """Packaging units that contain an unknown number of pieces."""
 
-TOTALS = frozenset(
-    (
-        *("total", "totals", "grand total", "subtotal", "sub total", "sum", "total général"),
-        *("summe", "gesamt", "gesamtsumme", "zwischensumme", "insgesamt", "somme", "sous-total"),
-        *("totale", "suma", "totaal", "razem", "soma", "subtotale", "totalt", "gesamtbestand"),
-    )
+TOTALS = frozenset(("grand total", "sub total", "total général")) | words_of(
+    """total totals subtotal sum summe gesamt gesamtsumme zwischensumme insgesamt somme sous-total
+    totale suma totaal razem soma subtotale totalt gesamtbestand"""
 )
 
 STOCKLESS = words_of(
@@ -58,6 +60,11 @@ _AGENT = re.compile(r" (?:by|durch|vom|von|par|por|da|dal|door) .*")
 _FLAG = re.compile(
     r"^(?:(?:is|was|order|line|item|date) )+|(?: (?:at|on|am|le|el|il|op|date|datum|flag))+$"
 )
+
+
+def flag_of(value: object) -> bool | None:
+    """Return the meaning of a yes or a no, or None for any other value."""
+    return _FLAGS.get(str(value).strip().casefold())
 
 
 @lru_cache(2_048)

@@ -130,9 +130,45 @@ def test_decimal_mark_holds_unless_the_file_contradicts_it(shop: Shop) -> None:
     assert shop.cups == 103
 
 
-def test_later_prices_reveal_the_decimal_mark(shop: Shop) -> None:
-    shop.run("Code;Qty;Price\nCUP;1.200;3,50\n", layout=shop.run("Code;Qty;Price\n").layout)
+@pytest.mark.parametrize("price", ["3,50", "1.003,50", "3,50 €"])
+def test_later_prices_reveal_the_decimal_mark(shop: Shop, price: str) -> None:
+    shop.run(f"Code;Qty;Price\nCUP;1.200;{price}\n", layout=shop.run("Code;Qty;Price\n").layout)
     assert shop.cups == 1_300
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SKU,Lot,Stock\nCUP,a,3\nCUP,a,4",
+        "SKU,Lot,Stock,Day\nCUP,,3,Mon\nCUP,,4,Mon",
+        "SKU,Lot,Stock,Rack,Value\nCUP,a,3,r1,30\nCUP,a,4,r2,40",
+        '{"sku": "CUP", "lot": 1, "stock": 3}\n{"lot": 1, "sku": "CUP", "stock": 4}',
+    ],
+)
+def test_lot_that_is_listed_twice_is_added_up(shop: Shop, text: str) -> None:
+    layout = shop.run(text, "set", dry_run=True).layout
+    assert (shop.run(text, "set", layout=layout).applied, shop.cups) == (2, 7)
+
+
+@pytest.mark.parametrize("day", ["Day", "Valuation date"])
+def test_lot_on_two_days_is_not_added_up(shop: Shop, day: str) -> None:
+    text = f"SKU,Lot,Stock,Value,{day}\nCUP,a,3,30,Mon\n"
+    for layout in (None, shop.run(text, "set").layout):
+        report = shop.run(f"{text}CUP,a,4,40,Tue\n", "set", layout=layout)
+        assert ([each.kind for each in report.questions], shop.cups) == (["repeated_level"], 3)
+
+
+@pytest.mark.parametrize("kind", ["receive", "adjust"])
+def test_single_unknown_status_is_asked_about(shop: Shop, kind: str) -> None:
+    with pytest.raises(AnswerNeeded, match="Embargo"):
+        shop.run("SKU,Qty,Status\nCUP,1,Embargo\n", kind)
+    shop.run("SKU,Qty,Status,State,Payment status\nCUP,2,Posted,Ohio,Net 30\n", kind)
+    assert shop.cups == 102
+
+
+def test_scans_are_no_orders_with_or_without_a_layout(shop: Shop) -> None:
+    first = shop.run("12345678\n", "orders")
+    assert shop.run("12345678\n", "orders", layout=first.layout).errors == first.errors != ()
 
 
 @pytest.mark.parametrize("encoding", ["cp1250", "utf-8"])

@@ -16,7 +16,7 @@ from distinv.web.page.visit import macros
 GERMAN = LANGUAGES["de"]
 _FOLDER = Path(files.__file__).parent
 _WITHOUT_MESSAGES = {"export", "questions.py", "text_options.py", "headings.py", "topics.py"}
-_NO_TEXT = re.compile(r"re\.\w+|LOGGER\.\w+|.*\.(split|execute\w*)|frozenset", re.DOTALL)
+_NO_TEXT = re.compile(r"re\.\w+|LOGGER\.\w+|.*\.(split|execute\w*)|frozenset|words_of", re.DOTALL)
 """Matches the functions that take patterns, log messages, lists of words and SQL."""
 _NEVER_SHOWN = re.compile(
     r"undo (import {})?|count {}|order (changed|cancelled)|field limit|part, rowid|wc |auf lager"

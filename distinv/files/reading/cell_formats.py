@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from typing import Any
 
@@ -16,7 +16,7 @@ import msgspec
 
 from distinv.errors import InvalidQuantity
 from distinv.files.questions import UnclearQuantity, answer
-from distinv.files.words import MONTHS, PIECES, TOTALS
+from distinv.files.words import BLANKS, MONTHS, PIECES, TOTALS
 from distinv.model import Question
 
 # --- text -------------------------------------------------------------------------------------
@@ -38,15 +38,6 @@ def clean(text: str, *, is_code: bool = True) -> str:
     return text[1:] if is_code and _AS_TEXT.match(text) else text
 
 
-BLANKS = frozenset(
-    (
-        *("", "-", "--", "–", "—", "?", "n/a", "n.a.", "na", "nan", "null", "none", r"\n"),
-        "not stocked",
-    )
-)
-"""Lowercase cell contents that mean "no value"."""
-
-
 def is_blank(value: Any) -> bool:
     if isinstance(value, str):
         return clean(value).casefold() in BLANKS
@@ -56,37 +47,29 @@ def is_blank(value: Any) -> bool:
 # --- codes ------------------------------------------------------------------------------------
 
 _MONTHS = "|".join(sorted({*MONTHS, *map(str.capitalize, MONTHS)}, key=len, reverse=True))
-_SHORTENED = re.compile(r"\d([.,]\d+)?E\+\d+", re.IGNORECASE)
 _DATE = re.compile(
+    # Month names in capitals do not match, so that a SKU such as `SET-10` is not taken for a date.
     rf"\d{{1,2}}[. \-/]+({_MONTHS})\.?([. \-/]+\d\d(\d\d)?)?|({_MONTHS})\.?[. \-/]+\d\d(\d\d)?"
     r"|\d{4}-\d\d-\d\d( 00:00:00)?|\d{1,2}\.(0?\d|1[012])\.(\d\d){1,2}"
     r"|(\d{1,2}/(0?\d|1[012])|(0?\d|1[012])/\d{1,2})/(\d\d){1,2}"
 )
-"""Matches dates. All-uppercase month names do not match, so that a SKU such as `SET-10` is not
-mistaken for a date.
-"""
-
-
-_NUMBERED = re.compile(r"\d{5,}\.0")
-_ERROR = re.compile(r"#[A-Z/0]+[!?]?")
+_DAMAGES = {
+    "shortened this SKU to scientific notation": re.compile(r"\d([.,]\d+)?[Ee]\+\d+"),
+    "converted this SKU to a date": _DATE,
+    "converted this SKU to a number": re.compile(r"\d{5,}\.0"),
+    "replaced this SKU with an error value": re.compile(r"#[A-Z/0]+[!?]?"),
+}
 
 
 def describe_damage(code: str) -> str:
     """Return advice if a spreadsheet appears to have mangled this SKU, or else an empty string."""
-    if _SHORTENED.fullmatch(code):
-        damage = "shortened this SKU to scientific notation"
-    elif _DATE.fullmatch(code):
-        damage = "converted this SKU to a date"
-    elif _NUMBERED.fullmatch(code):
-        damage = "converted this SKU to a number"
-    elif _ERROR.fullmatch(code):
-        damage = "replaced this SKU with an error value"
-    else:
-        return ""
-    return (
-        f"the spreadsheet program {damage}. Format the column as text, enter the SKUs again, and "
-        "save the file."
-    )
+    for damage, pattern in _DAMAGES.items():
+        if pattern.fullmatch(code):
+            return (
+                f"the spreadsheet program {damage}. Format the column as text, enter the SKUs "
+                "again, and save the file."
+            )
+    return ""
 
 
 _ZEROS = re.compile(r"(\d+)(\.0+)?")
@@ -125,13 +108,9 @@ _NUMBER = re.compile(
 
 The possessive quantifiers prevent slow backtracking on long runs of spaces.
 """
-_PRICES = {mark: re.compile(rf"\0\s*+\d{{1,6}}[{mark}]\d\d\s*+\0") for mark in ".,"}
-"""Matches a price among cells that are joined by NUL, for each decimal separator."""
-_PRICE_HEADING = re.compile(
-    r"price|preis|prix|preci?o|preço|prezz|prijs|pris\b|cost|kost|coût|valuation|betrag|montant"
-    r"|\b(cena|rrp|msrp|uvp|ek|vk|eur|usd|gbp|chf)\b|[€$£]",
-    re.IGNORECASE,
-)
+_PRICE = re.compile(r"[\s€$£]*+\d{1,6}(?:[.,' ]\d{3}){0,3}([.,])\d\d[\s€$£]*+")
+_GROUPED = re.compile(r"\d*|(\d{1,3}\D)+\d{3}")
+"""Matches digits with valid thousands separators, as in `1 250`, `1'250` and `1,25,000`."""
 _FLOAT_PLACES = 9
 """Number of decimal places from which a number is taken for a floating-point result."""
 
@@ -213,27 +192,16 @@ class NumberFormat:
         if mark:
             self._seen.add(mark)
 
-    def note_prices(self, heading: str, cells: Sequence[Any]) -> None:
-        """Record the decimal separators of the cells that are prices with two decimal places.
-
-        The heading must denote a price, because shelves, versions and dates can look the same.
-        """
-        if _PRICE_HEADING.search(heading[:100]):
-            text = "\0".join(["", *[cell for cell in cells if type(cell) is str], ""])
-            self._elsewhere.update(
-                [mark for mark, price in _PRICES.items() if mark in text and price.search(text)]
-            )
+    def note_prices(self, cells: Iterable[Any]) -> None:
+        """Record the decimal separators of the prices that have two decimal places."""
+        texts = {cell for cell in cells if type(cell) is str}
+        self._elsewhere.update([found[1] for found in map(_PRICE.fullmatch, texts) if found])
 
     @property
     def decimal(self) -> str:
         """The decimal separator, or empty if it is unknown."""
-        for marks in (self._seen, self._elsewhere):
-            if len(marks) == 1:
-                (mark,) = marks
-                return self.given or mark
-            if marks:
-                break
-        return self.given or ""
+        marks = self._seen or self._elsewhere
+        return self.given or (min(marks) if len(marks) == 1 else "")
 
     def read(self, text: str) -> ParsedNumber:
         """Parse a number. Raises InvalidQuantity if it is malformed, or asks if it is ambiguous."""
@@ -241,7 +209,7 @@ class NumberFormat:
             whole, _, part = text[1:].partition(".")
             return ParsedNumber(int(whole + part), len(part))
         found = _NUMBER.fullmatch(text.strip())
-        if found is None:
+        if found is None or (found["sign"] == "(") != (found["after"] == ")"):
             raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
         body, unit = found["body"], (found["unit"] or "").strip(".")
         mark = decimal_separator_of(body)
@@ -252,8 +220,8 @@ class NumberFormat:
             if not mark:
                 raise _ask_for_decimal(text, body)
         whole, _, part = body.partition(mark) if mark else (body, "", "")
-        digits = _without_groups(whole, text) + part
-        if not digits.isdecimal():
+        digits = re.sub(r"\D", "", whole) + part
+        if not digits.isdecimal() or not _GROUPED.fullmatch(whole):
             raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
         exponent = int(found["exponent"] or 0)
         if exponent > len(part):
@@ -262,8 +230,6 @@ class NumberFormat:
                 "column and save the file again"
             )
         negative = found["sign"] in ("-", "−", "(") or found["after"] in ("-", "−")
-        if (found["sign"] == "(") != (found["after"] == ")"):
-            raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
         value = -int(digits) if negative else int(digits)
         return ParsedNumber(value, len(part) - exponent, "" if unit.casefold() in PIECES else unit)
 
@@ -279,13 +245,3 @@ def _ask_for_decimal(text: str, body: str) -> UnclearQuantity:
         answer(f"read {mark!r} as the decimal mark", decimal=mark),
     )
     return UnclearQuantity.of(Question("decimal", "", cause, answers))
-
-
-def _without_groups(whole: str, text: str) -> str:
-    """Remove the thousands separators, as in `1 250`, `1'250`, `1.250` and `1,25,000`."""
-    groups = re.split(r"[.,'’\s]", whole)
-    if len(groups) > 1 and (
-        len(groups[-1]) != 3 or not all(1 <= len(each) <= 3 for each in groups)
-    ):
-        raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
-    return "".join(groups)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Collection, Mapping, Sequence
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING
 
-from attrs import Factory, frozen
+from attrs import Factory, define, frozen
 
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
@@ -45,7 +45,7 @@ _MODIFIERS = {
 }
 
 
-@frozen
+@frozen(slots=False)
 class Wanted:
     """The required and optional columns for one kind of import."""
 
@@ -54,7 +54,7 @@ class Wanted:
     subject: str
     """Subject of the file: `stock` (also used for items), `orders` or `changes`."""
 
-    @property
+    @cached_property
     def amount(self) -> str:
         """Name of the quantity column, or empty if this kind of import has none."""
         return next((name for name in ("quantity", "on_hand") if name in self.needed), "")
@@ -66,51 +66,72 @@ class Wanted:
         return *self.needed, *self.allowed, *modifiers, "variant"
 
 
-@frozen
+@define
 class Columns:
-    """Positions of the recognized columns in a row, counted from 0."""
+    """The roles of one set of headings, by their positions in a row."""
 
-    cells: Mapping[str, tuple[int, ...]] = Factory(dict)
-    """Maps each column name to the positions that may hold its value. The first non-empty cell
-    wins, except for the columns in `SEVERAL`.
-    """
-    by_location: Mapping[str, tuple[int, ...]] = Factory(dict)
+    headings: list[str]
+    wanted: Wanted
+    cells: dict[str, tuple[int, ...]] = Factory(dict)
+    """The positions of each role. The first filled cell wins, except for the roles in `SEVERAL`."""
+    by_location: dict[str, tuple[int, ...]] = Factory(dict)
     """Cell positions by location, for files with one column per location."""
-    unused: tuple[int, ...] = ()
+    unused: list[int] = Factory(lambda self: [*range(len(self.headings))], takes_self=True)
     """The columns that have no meaning, except those that the user chose to ignore."""
+    mapped: set[str] = Factory(set)
+    """The roles that the user chose."""
     system: System | None = None
-    mapped: frozenset[str] = frozenset()
-    """Names of the columns that the user chose."""
-    has_lots: bool = False
-    """Whether several lines for the same level are added up."""
-    guesses_locations: bool = False
-    """Whether the location column was only guessed from its heading. It might contain shelf
-    names.
-    """
-
     skip: tuple[SkipRule, ...] = ()
+    guesses_locations: bool = False
+    """Whether the location column was guessed from its heading. It might hold shelf names."""
 
-    def missing(self, wanted: Wanted) -> list[str]:
-        """Return the required columns that were not found."""
-        found = {
-            *self.cells,
-            wanted.amount if self.by_location or "subtract" in self.mapped else "",
-        }
-        return [name for name in wanted.needed if name not in found]
+    def assign(self, role: str, *positions: int) -> None:
+        """Give a role, such as `sku` or `on_hand@north`, to columns. Raises InvalidRequest."""
+        self.unused = [at for at in self.unused if at not in positions]
+        if role in ("", IGNORE) or not positions:
+            return
+        column, _, location = role.partition("@")
+        if column not in self.wanted.all or ("@" in role and column != self.wanted.amount):
+            names = ", ".join([*self.wanted.all, IGNORE])
+            raise InvalidRequest(f"cannot map a column to {role!r:.60}; choose one of: {names}")
+        found, name = (self.by_location, location) if location else (self.cells, column)
+        found[name] = (*found.get(name, ()), *positions)
 
-    def satisfies(self, wanted: Wanted) -> bool:
-        return not self.missing(wanted)
+    def choose(self, roles: Mapping[str, str]) -> Columns:
+        """Assign the roles that the user gave to headings, and return these columns."""
+        for label, at in positions_of(roles, self.headings).items():
+            self.assign(roles[label], at)
+            self.mapped.add(roles[label].partition("@")[0])
+        return self
+
+    @property
+    def missing(self) -> list[str]:
+        """The required roles that no column has."""
+        implied = self.wanted.amount if self.by_location or "subtract" in self.mapped else ""
+        return [name for name in self.wanted.needed if name not in (*self.cells, implied)]
+
+    @property
+    def rest(self) -> dict[int, str]:
+        """The normalized headings of the unused columns."""
+        return {at: heading_of(self.headings[at]) for at in self.unused}
+
+    def label(self, at: int) -> str:
+        return _label_of(self.headings, at)
+
+    def heading_for(self, role: str) -> str:
+        """Return the label of the first column that has this role, or else ""."""
+        return self.label(self.cells[role][0]) if role in self.cells else ""
 
 
-def label_of(headings: Sequence[object], at: int) -> str:
+def _label_of(headings: Sequence[str], at: int) -> str:
     """Return the name by which a mapping selects a column: its heading, or else `column N`."""
-    heading = str(headings[at]).strip()
+    heading = headings[at].strip()
     return heading if heading and headings.index(headings[at]) == at else f"column {at + 1}"
 
 
 def labels_of(headings: Sequence[object]) -> list[str]:
     texts = [str(each).strip() for each in headings]
-    return [label_of(texts, at) for at in range(len(texts))]
+    return [_label_of(texts, at) for at in range(len(texts))]
 
 
 def positions_of(labels: Collection[str], headings: Sequence[object]) -> dict[str, int]:
@@ -124,20 +145,3 @@ def positions_of(labels: Collection[str], headings: Sequence[object]) -> dict[st
 
 def ignore(label: str) -> Answer:
     return answer("ignore the column", columns={label: ""})
-
-
-def columns_of(roles: Mapping[int, str], wanted: Wanted) -> Columns:
-    """Return the columns that have these roles, by position. Raises InvalidRequest."""
-    cells: dict[str, tuple[int, ...]] = {}
-    by_location: dict[str, tuple[int, ...]] = {}
-    for at, role in roles.items():
-        column, _, location = role.partition("@")
-        if role in ("", IGNORE):
-            continue
-        if column not in wanted.all or ("@" in role and column != wanted.amount):
-            names = ", ".join([*wanted.all, IGNORE])
-            raise InvalidRequest(f"cannot map a column to {role!r:.60}; choose one of: {names}")
-        found, name = (by_location, location) if location else (cells, column)
-        found[name] = (*found.get(name, ()), at)
-    mapped = frozenset(role.partition("@")[0] for role in roles.values())
-    return Columns(cells, by_location, mapped=mapped)

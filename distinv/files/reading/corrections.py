@@ -3,26 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Mapping, Set
 from typing import Any
 
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.columns import Wanted, ignore
-from distinv.files.words import NO, YES
+from distinv.files.words import flag_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.layout import Layout
 from distinv.model import Question
 
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
-"""Length to which a value is truncated when it is copied from an earlier row.
-
-Truncating saves time. This length exceeds that of any valid value, so an overlong value still fails
-validation.
-"""
+"""Length to which a value from an earlier row is cut, to save time. It is then still too long."""
 MODIFIERS = ("direction", "tracked", "untracked", "pack_size", "subtract")
-UNTRACKED = "whose stock is not tracked"
 EMPTY = "(empty)"
 """The word with which the option `statuses` refers to an empty cell."""
 _DIRECTIONS_MAX = 1_000
@@ -32,14 +27,6 @@ _WORDS_MAX = 50
 _IN_BRACKETS = re.compile(r"\[([^\]]+)\]\s*(.*)", re.DOTALL)
 _WHOLE = re.compile(r"([+-]?[0-9]{1,18})(?:[.,](?:0{1,2}|0{4,9}))?")
 _NEGATIVE = re.compile(r"\s*[-−(].*|.*\d\s*[-−]\s*")
-_FLAGS = dict.fromkeys((*YES, "y", "j", "x", "sim", "tak"), True) | dict.fromkeys(
-    (*NO, "n", "nee", "não", "nie", "nej"), False
-)
-
-
-def flag_of(value: object) -> bool | None:
-    """Return the meaning of a yes or a no, or None for any other value."""
-    return _FLAGS.get(str(value).strip().casefold())
 
 
 def is_negative(value: object) -> bool:
@@ -110,7 +97,7 @@ class Corrections:
         quantity = values.get(self._amount)
         for name in ("tracked", "untracked"):
             if name in found and not self._is_tracked(name, found[name], quantity, layout):
-                return UNTRACKED
+                return "whose stock is not tracked"
         if not is_blank(found.get("subtract")):
             rest = 0 if is_blank(quantity) else _whole(quantity, "the quantity")
             quantity = values[self._amount] = rest - abs(_whole(found["subtract"], "the deduction"))
@@ -168,18 +155,15 @@ class Corrections:
             self._unknown[column, word] = None
         return {"sold": "out", "return": "in", "cancel": "skip"}.get(given or "", given)
 
-    def questions(self, labels: Mapping[str, str], mapped: Container[str]) -> list[Question]:
-        """Ask about the unknown words.
-
-        `labels` holds the heading of each column, and `mapped` the columns that the user chose.
-        """
+    def questions(self, heading_for: Callable[[str], str], mapped: Set[str]) -> list[Question]:
+        """Ask about the unknown words. `mapped` holds the roles that the user chose."""
         questions = []
         if self._has_signs and "direction" in self._filled and "direction" not in mapped:
             # The signs already give the direction, so the words matter only if they disagree.
             self._filled.remove("direction")
             self.directions = {word: each or "in" for word, each in self.directions.items()}
             if self._has_negated:
-                label = labels["direction"]
+                label = heading_for("direction")
                 text = (
                     f"some quantities are negative, but column {label!r:.60} marks positive ones "
                     "as outgoing"
@@ -195,9 +179,10 @@ class Corrections:
             else:
                 doubt = "means that the item's stock is tracked"
                 ways = {"in": "import these lines", "skip": "skip them"}
-            text = f"cannot tell whether {word!r:.60} in column {labels[column]!r:.60} {doubt}"
+            heading = heading_for(column)
+            text = f"cannot tell whether {word!r:.60} in column {heading!r:.60} {doubt}"
             answers = [answer(label, statuses={word: each}) for each, label in ways.items()]
-            questions.append(Question("status", word, text, (*answers, ignore(labels[column]))))
+            questions.append(Question("status", word, text, (*answers, ignore(heading))))
         return questions
 
 

@@ -35,15 +35,12 @@ class FirstPass:
         self.kind = kind
         self.tally = tally
         self._spool = spool
-        self._has_signs = False
-        """Whether the file may contain a negative quantity."""
         self._last_active_line = 0
         """Number of the most recent line that was neither rejected nor ignored."""
-        adds_all = table.has_scans or table.options.repeated_lines == "add"
-        self._adds_up = kind.name == "set" and (adds_all or table.columns.has_lots)
-        self._checks_lots = kind.name == "set" and not adds_all
-        self._lots: dict[tuple[str, ...], int] = {}
-        """The line of each lot of each level."""
+        has_parts = table.layout.repeated_lines == "add" or "lot" in table.layout.columns.values()
+        self._adds_up = kind.name == "set" and (table.has_scans or has_parts)
+        self._lots: dict[tuple[Key, str], tuple[int, str]] = {}
+        """The first line of each lot of each level, and the ignored cells of that line."""
         self.last_sku = ""
         self._levels: dict[Key, list[ImportRow]] = {}
         """The rows that are to be added up."""
@@ -62,11 +59,7 @@ class FirstPass:
         """Whether to ignore lines without a SKU, such as shipping charges or product images."""
 
     def run(self) -> Iterator[None]:
-        """Read the file, yielding periodically.
-
-        Raises InvalidRequest if the file is not a table.
-        """
-        table = self.table
+        """Read the file, yielding periodically. Raises InvalidRequest if it is not a table."""
         last = 0
         for row in self._rows():
             if row.line != last:
@@ -83,7 +76,8 @@ class FirstPass:
         self._merge_repeated_items()
         self._spool.flush()
         self._link_invalid_lines()
-        if self.kind.name == "adjust" and not self._has_signs and not table.is_plain:
+        signs = (row.quantity < 0 or row.written for row in self._spool)
+        if self.kind.name == "adjust" and not self.table.is_plain and not any(signs):
             self.notes["all quantities are positive, so the import only adds stock"] = None
 
     def _link_invalid_lines(self) -> None:
@@ -153,11 +147,10 @@ class FirstPass:
                 self.notes["occurred_at was ignored in lines whose reason is not 'count'"] = None
                 del row.values["occurred_at"]
         each = self.kind.read(row)
-        if "lot" in row.values and self._checks_lots and not is_total(each.sku):
-            self._adds_up = True
-            first = self._lots.setdefault((*key_of(each), *map(str, row.values["lot"])), row.line)
-            if first != row.line:
-                raise asking(self._repeat(f"line {first} has the same lot or bin of {each.sku!r}"))
+        if "lot" in row.values and self.kind.name == "set" and not is_total(each.sku):
+            self._adds_up = True  # The keys of a JSON file are not known in advance.
+            if self.table.layout.repeated_lines != "add" and not self.table.has_scans:
+                self._check_lot(each, *row.values["lot"])
         if self._adds_up or self.kind.count:
             at = each.about.occurred_at_us
             if self._times.setdefault(key_of(each), at) != at:
@@ -170,6 +163,12 @@ class FirstPass:
         else:
             self.kind.check(each.quantity)
         return each
+
+    def _check_lot(self, row: ImportRow, lot: str, ignored: str) -> None:
+        """Ask if the lines of one lot differ in an ignored column, which may hold the day."""
+        first, expected = self._lots.setdefault((key_of(row), lot), (row.line, ignored))
+        if ignored != expected:
+            raise asking(self._repeat(f"line {first} has the same lot or bin of {row.sku!r}"))
 
     def _reject(self, row: Row, error: InvalidRequest) -> None:
         self.tally.reject_for(row.line, error)
@@ -202,8 +201,6 @@ class FirstPass:
         return replace(rows[0], written=total_of(parts), unit=max(stated))
 
     def _add(self, row: ImportRow, part: int) -> None:
-        if row.quantity < 0 or row.written:
-            self._has_signs = True
         first = self.named.setdefault(row.location, {}).setdefault(row.sku, row.line)
         item = row.item
         if item and item.scale is None and (item.unit or "").casefold() in FRACTIONAL_UNITS:
@@ -211,7 +208,7 @@ class FirstPass:
                 f"items measured in {item.unit} allow only whole numbers; add a 'scale' column "
                 "to allow decimals"
             ] = None
-        if first == row.line or not self.kind.unique_rows or is_total(row.sku):
+        if first == row.line or self.kind.name not in ("items", "set") or is_total(row.sku):
             self._spool.add(row, part)
         elif item is not None:
             self._repeats.setdefault(row.sku, []).append(row)

@@ -14,10 +14,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from attrs import frozen
 
-from distinv._util.times import (
-    UnclearTime,
-    parse_time,
-)
+from distinv._util.times import UnclearTime, parse_time
 from distinv.api import calls
 from distinv.api.arguments import time_us_of, with_defaults
 from distinv.errors import InvalidQuantity, InvalidRequest
@@ -25,25 +22,11 @@ from distinv.files.parsing.marked_cells import DETAILS
 from distinv.files.questions import UnclearQuantity, answer
 from distinv.files.reading.cell_formats import exact, is_blank
 from distinv.files.reading.columns import Wanted
-from distinv.files.reading.corrections import flag_of
 from distinv.files.reading.table import Row
-from distinv.inventory.protocol import commands
-from distinv.inventory.protocol.commands import (
-    NO_METADATA,
-    LineRow,
-    Metadata,
-    Operation,
-    PutItem,
-    check_metadata,
-)
+from distinv.files.words import flag_of
+from distinv.inventory.protocol import commands, rules
+from distinv.inventory.protocol.commands import NO_METADATA, LineRow, Metadata, Operation, PutItem
 from distinv.inventory.protocol.declarations import ArrayStruct
-from distinv.inventory.protocol.rules import (
-    check_delta,
-    check_level,
-    check_location,
-    check_quantity,
-    check_sku,
-)
 from distinv.model import MAIN, Count, Question
 
 ImportKind: TypeAlias = Literal["items", "receive", "adjust", "set", "orders", "count"]
@@ -90,9 +73,7 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
 
 
 class NothingToDo(Exception):
-    """Raised for a row that has no effect. The message is a reason, such as "without a
-    quantity".
-    """
+    """Raised for a row that has no effect, with a reason such as "without a quantity"."""
 
 
 # --- cell values ------------------------------------------------------------------------------
@@ -147,9 +128,7 @@ def _sku(row: Row) -> str:
 
 def _bool(row: Row, column: str) -> bool | None:
     value = row.values.get(column)
-    if value is None or isinstance(value, bool):
-        return value
-    if (flag := flag_of(value)) is not None:
+    if (flag := flag_of(value)) is not None or value is None:
         return flag
     raise InvalidRequest(f"{column} must be true or false, not {value!r:.60}")
 
@@ -203,7 +182,7 @@ def _about(row: Row) -> Metadata:
             "the column as text, and enter the references again"
         )
     about = Metadata(reason, reference, note, at)
-    check_metadata(about)
+    commands.check_metadata(about)
     return about
 
 
@@ -222,74 +201,29 @@ def _read_item(row: Row) -> ImportRow:
     return ImportRow(row.line, sku, item=item)
 
 
-def _reader_of(
-    column: str, *, location: str = MAIN, only: bool = False, needed: bool = False
-) -> Callable[[Row], ImportRow]:
-    """Return a parser for rows that have a quantity in `column`.
-
-    Args:
-        column: Name of the quantity column.
-        location: Location for rows that do not name one.
-        only: Whether to reject rows that name a different location.
-        needed: Whether to reject rows without a quantity instead of ignoring them.
-    """
-
-    def read(row: Row) -> ImportRow:
-        values = row.values
-        cell = values.get(column)
-        # Most quantities are a few digits, which need no pattern.
-        is_simple = type(cell) is str and cell.isdecimal() and cell.isascii() and len(cell) < 19
-        if not is_simple and is_blank(cell):
-            if needed:
-                raise InvalidRequest(f"{column} is missing; enter a number or delete the line")
-            raise NothingToDo("without a quantity")
-        sku = _sku(row)
-        quantity, written = (int(values[column]), "") if is_simple else amount_of(cell, column)
-        row_location = ("location" in values and _text(row, "location")) or location
-        if only and row_location != location:
-            raise InvalidRequest(
-                f"this line is for location {row_location!r:.60}, but the stocktake covers only "
-                f"{location!r}; correct the location or delete the line"
-            )
-        check_sku(sku)
-        if row_location != location:
-            check_location(row_location)
-        unit = ("unit" in values and _text(row, "unit")) or ""
-        return ImportRow(row.line, sku, row_location, quantity, written, unit, _about(row))
-
-    return read
-
-
 # --- operations -------------------------------------------------------------------------------
 
 Op: TypeAlias = tuple[Operation, Sequence[ImportRow]]
 """An operation and the rows that it was built from."""
-MakeOps: TypeAlias = Callable[[Sequence[ImportRow], Metadata], list[Op]]
-"""A function that converts rows to operations, given default metadata for all of them."""
+_Build: TypeAlias = Callable[[tuple[LineRow, ...], str, Metadata], Operation]
 
 
 def _with_defaults(about: Metadata, common: Metadata) -> Metadata:
     return common if about == NO_METADATA else with_defaults(about, common)
 
 
-def _merger_of(
-    build: Callable[[tuple[LineRow, ...], str, Metadata], Operation],
-) -> MakeOps:
-    """Return a function that merges adjacent rows with the same metadata into one operation."""
-
-    def merge(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
-        ops: list[Op] = []
-        for about, group in groupby(rows, attrgetter("about")):
-            group_rows = list(group)
-            location = group_rows[0].location
-            if all(row.location == location for row in group_rows):
-                lines = tuple([LineRow(row.sku, row.quantity) for row in group_rows])
-            else:
-                lines = tuple([LineRow(row.sku, row.quantity, row.location) for row in group_rows])
-            ops.append((build(lines, location, _with_defaults(about, common)), group_rows))
-        return ops
-
-    return merge
+def _merged(build: _Build, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
+    """Merge adjacent rows with the same metadata into one operation."""
+    ops: list[Op] = []
+    for about, group in groupby(rows, attrgetter("about")):
+        group_rows = list(group)
+        location = group_rows[0].location
+        if all(row.location == location for row in group_rows):
+            lines = tuple([LineRow(row.sku, row.quantity) for row in group_rows])
+        else:
+            lines = tuple([LineRow(row.sku, row.quantity, row.location) for row in group_rows])
+        ops.append((build(lines, location, _with_defaults(about, common)), group_rows))
+    return ops
 
 
 def _purchase(lines: tuple[LineRow, ...], location: str, about: Metadata) -> Operation:
@@ -304,17 +238,12 @@ def _items(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
 
 
 def _levels(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
-    return [
-        (
-            commands.SetOnHand(
-                *(row.sku, row.quantity, row.location),
-                force=True,
-                about=_with_defaults(row.about, common),
-            ),
-            (row,),
-        )
-        for row in rows
-    ]
+    ops: list[Op] = []
+    for row in rows:
+        about = _with_defaults(row.about, common)
+        level = commands.SetOnHand(row.sku, row.quantity, row.location, force=True, about=about)
+        ops.append((level, (row,)))
+    return ops
 
 
 def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
@@ -334,32 +263,6 @@ def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op
     return ops
 
 
-def _not_zero(check: Callable[[int], None]) -> Callable[[int], None]:
-    def check_or_pass(quantity: int) -> None:
-        if quantity == 0:
-            raise NothingToDo("with a quantity of 0")
-        check(quantity)
-
-    return check_or_pass
-
-
-def _check_received(quantity: int) -> None:
-    if quantity < 0:
-        text = f"a received quantity cannot be negative ({quantity})"
-        way = answer("import the file as adjustments, which may be negative", kind="adjust")
-        raise UnclearQuantity.of(Question("kind", "negative", text, (way,)))
-    check_quantity(quantity)
-
-
-def _check_on_hand(quantity: int) -> None:
-    if quantity < 0:
-        raise InvalidQuantity(
-            f"the on-hand quantity cannot be negative ({quantity}). Some systems use negative "
-            "stock for backorders; recount the item or enter 0."
-        )
-    check_level(quantity)
-
-
 @frozen
 class FileKind:
     """One kind of import: its columns, its validation and the operations that it produces."""
@@ -368,83 +271,74 @@ class FileKind:
     right: str
     """The right that a credential needs for this kind of import."""
     wanted: Wanted
-    read: Callable[[Row], ImportRow]
-    """Parses a row. Raises NothingToDo or InvalidRequest."""
-    check: Callable[[int], None]
-    """Validates a quantity. Raises NothingToDo or InvalidRequest."""
-    ops: MakeOps
-    unique_rows: bool = False
-    """Whether a second line for the same item or level is an error."""
+    ops: Callable[[Sequence[ImportRow], Metadata], list[Op]]
+    """Converts rows to operations, given default metadata for all of them."""
     count: int | None = None
     """Id of the stocktake that the rows belong to."""
+    location: str = MAIN
+    """Location of the rows that name none. A stocktake allows no other."""
+
+    def read(self, row: Row) -> ImportRow:
+        """Parse a row. Raises NothingToDo or InvalidRequest."""
+        if self.name == "items":
+            return _read_item(row)
+        values, column = row.values, self.wanted.amount
+        cell = values.get(column)
+        # Most quantities are a few digits, which need no pattern.
+        is_simple = type(cell) is str and cell.isdecimal() and cell.isascii() and len(cell) < 19
+        if not is_simple and is_blank(cell):
+            if self.name == "orders":
+                raise InvalidRequest(f"{column} is missing; enter a number or delete the line")
+            raise NothingToDo("without a quantity")
+        sku = _sku(row)
+        quantity, written = (int(values[column]), "") if is_simple else amount_of(cell, column)
+        location = ("location" in values and _text(row, "location")) or self.location
+        rules.check_sku(sku)
+        if location != self.location:
+            if self.count is not None:
+                raise InvalidRequest(
+                    f"this line is for location {location!r:.60}, but the stocktake covers only "
+                    f"{self.location!r}; correct the location or delete the line"
+                )
+            rules.check_location(location)
+        unit = ("unit" in values and _text(row, "unit")) or ""
+        return ImportRow(row.line, sku, location, quantity, written, unit, _about(row))
+
+    def check(self, quantity: int) -> None:
+        """Validate a quantity. Raises NothingToDo or InvalidRequest."""
+        if self.wanted.subject == "stock":
+            if quantity < 0:
+                raise InvalidQuantity(
+                    f"the on-hand quantity cannot be negative ({quantity}). Some systems use "
+                    "negative stock for backorders; recount the item or enter 0."
+                )
+            rules.check_level(quantity)
+        elif quantity == 0:
+            raise NothingToDo("with a quantity of 0")
+        elif self.name == "adjust":
+            rules.check_delta(quantity)
+        elif self.name == "receive" and quantity < 0:
+            text = f"a received quantity cannot be negative ({quantity})"
+            way = answer("import the file as adjustments, which may be negative", kind="adjust")
+            raise UnclearQuantity.of(Question("kind", "negative", text, (way,)))
+        else:
+            rules.check_quantity(abs(quantity))  # A return is negative.
 
 
+_ITEM = ("name", "unit", "scale", "attributes", "discontinued", "barcode", "reorder_point")
 _CHANGE = ("location", "unit", *_ABOUT, "occurred_at")
+_SALE = ("location", "unit", "reason", "note", "occurred_at", "date")
+ORDER_DETAILS = ("status", "cancelled", "returned_quantity", "cancelled_quantity", "sale_reference")
+_CHANGES = Wanted(("sku", "quantity"), _CHANGE, "changes")
+_ORDERS = Wanted(("reference", "sku", "quantity"), _SALE + ORDER_DETAILS, "orders")
 COUNTED = Wanted(("sku", "on_hand"), ("location", "unit", "occurred_at"), "stock")
 
 FILE_KINDS = (
-    FileKind(
-        "items",
-        "catalogue",
-        Wanted(
-            ("sku",),
-            ("name", "unit", "scale", "attributes", "discontinued", "barcode", "reorder_point"),
-            "stock",
-        ),
-        _read_item,
-        check_level,
-        _items,
-        unique_rows=True,
-    ),
-    FileKind(
-        "receive",
-        "receive",
-        Wanted(("sku", "quantity"), _CHANGE, "changes"),
-        _reader_of("quantity"),
-        _not_zero(_check_received),
-        _merger_of(commands.Receive),
-    ),
-    FileKind(
-        "adjust",
-        "count",
-        Wanted(("sku", "quantity"), _CHANGE, "changes"),
-        _reader_of("quantity"),
-        _not_zero(check_delta),
-        _merger_of(commands.Adjust),
-    ),
-    FileKind(
-        "set",
-        "count",
-        Wanted(("sku", "on_hand"), (*_CHANGE, *DETAILS), "stock"),
-        _reader_of("on_hand"),
-        _check_on_hand,
-        _levels,
-        unique_rows=True,
-    ),
-    FileKind(
-        "orders",
-        "sell",
-        Wanted(
-            ("reference", "sku", "quantity"),
-            (
-                *(
-                    "location",
-                    "unit",
-                    "reason",
-                    "note",
-                    "occurred_at",
-                    "date",
-                    "status",
-                    "cancelled",
-                ),
-                *("returned_quantity", "cancelled_quantity", "sale_reference"),
-            ),
-            "orders",
-        ),
-        _reader_of("quantity", needed=True),
-        _not_zero(lambda quantity: check_quantity(abs(quantity))),  # A return is negative.
-        _merger_of(_purchase),
-    ),
+    FileKind("items", "catalogue", Wanted(("sku",), _ITEM, "stock"), _items),
+    FileKind("receive", "receive", _CHANGES, partial(_merged, commands.Receive)),
+    FileKind("adjust", "count", _CHANGES, partial(_merged, commands.Adjust)),
+    FileKind("set", "count", Wanted(("sku", "on_hand"), (*_CHANGE, *DETAILS), "stock"), _levels),
+    FileKind("orders", "sell", _ORDERS, partial(_merged, _purchase)),
 )
 
 
@@ -455,15 +349,8 @@ def kind_of(name: str, count: Count | None) -> FileKind:
             "an import of counts requires a stocktake, and no other kind of import accepts one"
         )
     if count is not None:
-        return FileKind(
-            "count",
-            "count",
-            COUNTED,
-            _reader_of("on_hand", location=count.location, only=True),
-            _check_on_hand,
-            partial(_counted, count.id),
-            count=count.id,
-        )
+        ops = partial(_counted, count.id)
+        return FileKind("count", "count", COUNTED, ops, count.id, count.location)
     for kind in FILE_KINDS:
         if kind.name == name:
             return kind

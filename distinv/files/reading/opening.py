@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from itertools import islice, pairwise, takewhile, zip_longest
+from itertools import islice, pairwise, takewhile
 from pathlib import Path
 from typing import Any, get_args
 
@@ -30,22 +30,20 @@ from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import folded, number_of
 from distinv.files.reading.columns import (
     SEVERAL,
+    Columns,
     Wanted,
-    columns_of,
     heading_of,
     ignore,
     labels_of,
     positions_of,
 )
-from distinv.files.reading.table import ReadingOptions, RowReader, Table
+from distinv.files.reading.table import ReadingOptions, RowReader, Table, with_answers
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question, StatusMeaning
 
 FORMATS = ("csv", "json", "jsonl", "xlsx")
 HEADING_ROWS = 20
 """Number of rows at the top of a file that are searched for the headings."""
-_PRICED_ROWS = 1_000
-"""Number of rows whose prices can reveal a decimal mark that the layout lacks."""
 
 
 def check_options(options: ReadingOptions) -> None:
@@ -98,24 +96,19 @@ def open_by_layout(
             raise
         doubt, content = error, inspect_file(path, purpose, answers[0].options["encoding"])
     format: Any = format_of(path, content, options.format)
-    if (
-        layout.format == "csv"
-        and content.encoding
-        and not (options.format or _JSON.match(content.start))
-    ):
-        format = "csv"
-    table = Table(evolve(layout, format=format), wanted, options, locations, lambda *_: iter(()))
+    if format == "json" and layout.format == "csv" and not _JSON.match(content.start):
+        format = "json" if options.format else "csv"  # The layout outweighs the file's name.
+    table = Table(evolve(layout, format=format), wanted, options, locations)
     name = "" if table.is_json else _find_headings(table, _sources(path, content, table))
-    table.columns = RowReader(table.headings, layout, wanted).columns
-    if table.is_json and "lot" in layout.columns.values():
-        table.columns = evolve(table.columns, has_lots=True)
+    table.columns.choose(layout.columns)
+    table.columns.mapped.update(layout.columns.values())
+    table.note_headings(RowReader(table.columns, layout))
     finish_opening(table, path, content, name)
     if layout.sheet and table.layout.sheet not in (layout.sheet, options.sheet):
         table.notes.append(f"read sheet {name!r}, because there is no sheet {layout.sheet!r}")
     if not (layout.decimal or table.is_json):
-        rows = [row.cells for row in islice(table.cell_rows(), _PRICED_ROWS)]
-        for heading, cells in zip(table.headings, zip_longest(*rows), strict=False):
-            table.number_format.note_prices(heading, cells)
+        for at in positions_of(layout.prices, table.headings).values():
+            table.number_format.note_prices(table.column(at))
     if doubt is not None:
         if not all(str(row.values).isascii() for row in table.rows()):
             raise doubt
@@ -133,12 +126,10 @@ def overridden(layout: Layout, options: ReadingOptions, amount: str) -> Layout:
     found = positions_of(given, labels)
     roles |= {labels[found[at]] if at in found else at: role for at, role in given.items()}
     repeated: Any = options.repeated_lines or layout.repeated_lines
-    answered = {word.strip().casefold() for word in options.statuses or ()}
-    words = {at: each for at, each in layout.statuses.items() if at.casefold() not in answered}
     return evolve(
         layout,
         columns={label: role or IGNORE for label, role in roles.items()},
-        statuses={**words, **(options.statuses or {})},
+        statuses=with_answers(layout.statuses, options.statuses),
         repeated_lines=repeated,
         scans=layout.scans and not any(role.startswith(amount) for role in roles.values()),
     )
@@ -150,18 +141,19 @@ def _check_layout(layout: Layout, wanted: Wanted, kind: str) -> None:
             f"the layout is for the kind {layout.kind!r}, not {kind!r}; use another layout or kind"
         )
     check_separator(layout.separator)
-    for label, role in layout.columns.items():
+    columns = Columns([], wanted, mapped={*layout.columns.values()})
+    for at, (label, role) in enumerate(layout.columns.items()):
         try:
-            columns_of({0: role}, wanted)
+            columns.assign(role, at)
         except InvalidRequest as error:
             advice = "; a setting belongs above [columns]" if hasattr(layout, label) else ""
             raise InvalidRequest(f"column {label!r:.60} in the layout: {error}{advice}") from None
-    columns = columns_of(dict(enumerate(layout.columns.values())), wanted)
-    missing = columns.missing(wanted)
     if columns.by_location and wanted.amount in columns.cells:
         raise InvalidRequest(f"a layout cannot have both {wanted.amount} and {wanted.amount}@…")
-    # The layout of an empty JSON file has no columns yet.
-    if missing and layout.columns and not (layout.scans and missing == [wanted.amount]):
+    # Without headings, a missing reference rejects each line, as it does without a layout.
+    excused = {wanted.amount: layout.scans, "reference": not layout.heading_row}
+    missing = [role for role in columns.missing if not excused.get(role)]
+    if missing and layout.columns:  # The layout of an empty JSON file has no columns yet.
         raise InvalidRequest(f"the layout has no column for {missing[0]}; give a column that role")
 
 
@@ -179,13 +171,9 @@ def _sources(path: Path, content: Content, table: Table) -> dict[str, Rows]:
     """Return the rows with the layout's sheet or separator, or with those that may replace it."""
     layout = table.layout
     options = evolve(table.options, encoding=table.options.encoding or layout.encoding)
-    first = evolve(
-        options,
-        sheet=options.sheet or layout.sheet,
-        separator=options.separator or layout.separator,
-    )
+    sheet, separator = options.sheet or layout.sheet, options.separator or layout.separator
     try:
-        found = candidates_of(path, content, first)
+        found = candidates_of(path, content, evolve(options, sheet=sheet, separator=separator))
     except AnswerNeeded:
         # A sheet may be named after the day, but also after the location that it is booked at.
         places = [table.location, *[role.partition("@")[2] for role in layout.columns.values()]]
@@ -202,7 +190,8 @@ def _find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
     tops = [(name, row) for name, rows in sources.items() for row in islice(rows(0, 0), depth)]
     if not tops or not layout.heading_row:
         name = tops[0][0] if tops else ""
-        table.source, table.headings = sources.get(name, table.source), table.labels([*roles])
+        table.source = sources.get(name, table.source)
+        table.columns.headings = table.labels([*roles])
         if not layout.heading_row and {*roles} != {*table.headings}:
             raise InvalidRequest("without a heading row, the layout must list 'column 1' and so on")
         return name
@@ -211,12 +200,11 @@ def _find_headings(table: Table, sources: Mapping[str, Rows]) -> str:
     name, row = best[0]
     if layout.format == "xlsx" and max(scores):
         check_one_sheet([*dict(best)])
-    table.source, table.headings, table.heading_line = sources[name], headings_in(row), row.line
-    found, labels = positions_of(roles, table.headings), labels_of(table.headings)
+    table.source, table.heading_line = sources[name], row.line
+    table.columns.headings = headings = headings_in(row)
+    found, labels = positions_of(roles, headings), labels_of(headings)
     known = {"problem", *[labels[at] for at in found.values()]}
-    new = [
-        each for at, each in enumerate(labels) if table.headings[at].strip() and each not in known
-    ]
+    new = [each for at, each in enumerate(labels) if headings[at].strip() and each not in known]
     tested = {label for rule in layout.skip for label in (*rule.when, *rule.unless)}
     questions = []
     for label, role in roles.items():
@@ -268,10 +256,8 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
         rows = json_rows(path, encoding, lru_cache(COLUMNS_MAX)(table.role_of))
         table.source = _flattened(rows, table) if table.wanted.amount else rows
         table.is_literal = True
-    elif table.heading_line:
-        *table.above, row = takewhile(
-            lambda row: row.line <= table.heading_line, table.source(0, 0)
-        )
+    elif line := table.heading_line:
+        *table.above, row = takewhile(lambda row: row.line <= line, table.source(0, 0))
         _account_for_rows_above(table)
         # When distinv writes CSV for spreadsheets, it adds a byte-order mark and escapes some
         # cells, so the values in such a file must not be taken literally.
@@ -300,18 +286,14 @@ def _account_for_rows_above(table: Table) -> None:
     """Report the rows above the headings. Raises InvalidRequest if they are another table."""
     code = heading_of(table.heading_for("sku"))
     for upper, lower in pairwise(table.above):
-        if code in map(heading_of, upper.cells) and is_table(upper, lower):
+        first, second = ([number_of(str(x)) for x in at.cells if x != ""] for at in (upper, lower))
+        is_table = len(first) > 1 and {*first} == {None} and {*second} - {None}
+        if is_table and code in map(heading_of, upper.cells):
             raise above_headings(lower.line, table.heading_line)
     if table.above:
         lines = ", ".join([str(row.line) for row in table.above])
         text = " ".join(map(str, table.above[0].cells)).strip()
         table.notes.append(f"ignored the lines above the headings ({lines}), such as {text!r:.60}")
-
-
-def is_table(upper: CellRow, lower: CellRow) -> bool:
-    """Return whether two rows look like headings and the first row below them."""
-    first, second = ([number_of(str(at)) for at in row.cells if at != ""] for row in (upper, lower))
-    return len(first) > 1 and {*first} == {None} and bool({*second} - {None})
 
 
 def above_headings(line: int, heading_line: int) -> InvalidRequest:

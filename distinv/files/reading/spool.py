@@ -50,7 +50,4 @@ class Spool:
         self.flush()
         order = "rowid" if self._sorted else "part, rowid"
         for (rows,) in self._database.execute(f"SELECT rows FROM rows ORDER BY {order}"):
-            if self.replaced:
-                yield from [self.replaced.get(row.line, row) for row in _decode(rows)]
-            else:
-                yield from _decode(rows)
+            yield from [self.replaced.get(row.line, row) for row in _decode(rows)]

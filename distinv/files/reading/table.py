@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Container, Iterator, Mapping, Sequence
-from typing import Any, ClassVar
+from typing import Any
 
 import msgspec
-from attrs import define, evolve, field, frozen
+from attrs import Factory, define, evolve, field, frozen
 
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import COLUMNS_MAX, CellRow, Rows
@@ -17,10 +17,8 @@ from distinv.files.reading.cell_formats import NumberFormat, clean, is_blank, is
 from distinv.files.reading.columns import (
     Columns,
     Wanted,
-    columns_of,
     heading_of,
     ignore,
-    label_of,
     labels_of,
     positions_of,
 )
@@ -30,8 +28,9 @@ from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import Question
 
 _READERS_MAX = 256
-_LISTS = ("tracked", "untracked", "variant", "lot")
+_LISTS = ("tracked", "untracked", "variant")
 """The roles whose value is the list of all their cells."""
+_SPECIAL = ("status", "cancelled", "lot", *_LISTS, *MODIFIERS)
 _CORE = ("sku", "quantity", "on_hand", "location", "unit", "reference", "name", "reason", "note")
 """The columns whose headings show whether a file was written for distinv."""
 
@@ -77,41 +76,32 @@ class Row(msgspec.Struct, frozen=True, gc=False):
 class RowReader:
     """Extracts named values from the rows under one set of headings."""
 
-    def __init__(self, headings: Sequence[str], layout: Layout, wanted: Wanted) -> None:
-        self.headings, self.layout = [*headings], layout
-        found = positions_of(
-            layout.columns, headings if layout.heading_row else [""] * len(headings)
-        )
-        columns = columns_of({at: layout.columns[label] for label, at in found.items()}, wanted)
-        has_lots = "lot" in columns.cells or layout.repeated_lines == "add"
-        self.columns = evolve(columns, has_lots=has_lots)
+    def __init__(self, columns: Columns, layout: Layout) -> None:
+        self.columns, self.headings, self.layout = columns, columns.headings, layout
+        labels = self.headings if layout.heading_row else [""] * len(self.headings)
+        found = positions_of(layout.columns, labels)
         self.rules = [
             (rule, [*_tests(rule.when, found, True), *_tests(rule.unless, found, False)])
             for rule in layout.skip
         ]
+        found.pop("problem", None)  # A file of rejected lines has this column.
+        self._ignored = [found[key] for key in sorted(found) if layout.columns[key] == IGNORE]
         self._one: list[tuple[str, int]] = []
         self._more: list[tuple[str, tuple[int, ...]]] = []
         for name, positions in columns.cells.items():
-            if len(positions) == 1 and name not in ("status", "cancelled", *_LISTS, *MODIFIERS):
+            if len(positions) == 1 and name not in _SPECIAL:
                 self._one.append((name, positions[0]))
             else:
                 self._more.append((name, positions))
-        self.missing = columns.missing(wanted)
+        self.missing = columns.missing
         """For JSON, the required columns that these keys lack."""
         self.has_modifiers = any(name in columns.cells for name in MODIFIERS)
-        self.nameless = [at for at, heading in enumerate(headings) if not heading.strip()]
-
-    @property
-    def is_plain(self) -> bool:
-        return not self.layout.grouped and all(
-            self.headings[at].strip().lower() == name or not self.layout.heading_row
-            for name, (at, *_) in self.columns.cells.items()
+        self.nameless = [at for at, heading in enumerate(self.headings) if not heading.strip()]
+        self.is_plain = not layout.grouped and all(
+            self.headings[at].strip().lower() == name or not layout.heading_row
+            for name, (at, *_) in columns.cells.items()
             if name in _CORE
         )
-
-    @property
-    def unused(self) -> list[str]:
-        return [self.headings[at] for at in self.columns.unused]
 
     def values(self, cells: Sequence[Any]) -> dict[str, Any]:
         values = {name: cells[at] for name, at in self._one if cells[at] != ""}
@@ -122,6 +112,8 @@ class RowReader:
                 filled = {self.headings[at]: cells[at] for at in positions if cells[at] != ""}
                 if filled:
                     values[name] = tuple(filled.values()) if name == "barcode" else filled
+            elif name == "lot":
+                values[name] = [str([cells[at] for at in of]) for of in (positions, self._ignored)]
             elif name == "direction":  # A dash is a direction, not a blank.
                 values[name] = cells[positions[0]]
             elif (first := _first(cells, positions)) != "":
@@ -145,20 +137,26 @@ class RowReader:
         return ""
 
     def problem(self, cells: Sequence[Any]) -> str:
-        """Return an error message for a row with surplus cells, unless they are harmless."""
-        width = len(self.headings)
-        if any(cells[width:]) or _has_split_decimal(cells):
+        """Return an error message if a row does not fit the headings, or else ""."""
+        width, layout = len(self.headings), self.layout
+        if len(cells) > width and (any(cells[width:]) or _has_split_decimal(cells)):
             return (
                 f"this line has {len(cells)} cells, but there are only {width} headings; put "
                 "quotation marks around any text or number that contains the separator"
             )
+        if len(cells) < width and not layout.heading_row and not layout.scans:
+            return (
+                f"this line has only {len(cells)} cells, but {width} columns were listed; add the "
+                "missing cells"
+            )
+        if self.missing and layout.format == "json":
+            keys = ", ".join(self.headings)
+            return f"this object has no {self.missing[0]}; its keys are {keys!r:.200}"
         return ""
 
     def stray(self, cells: Sequence[Any]) -> str:
-        """Return the first non-empty cell in a column without a heading. Cells that contain only
-        digits are skipped, because they may be row numbers.
-        """
-        texts = [str(cells[at]).strip() for at in self.nameless if at < len(cells)]
+        """Return the first text in a column without a heading. Digits may be row numbers."""
+        texts = [str(cells[at]).strip() for at in self.nameless]
         return next((text for text in texts if text and not text.isdigit()), "")
 
     def is_sum(self, values: Mapping[str, Any], cells: Sequence[Any], amount: str) -> bool:
@@ -219,21 +217,23 @@ def _has_split_decimal(cells: Sequence[Any]) -> bool:
 # --- tables -----------------------------------------------------------------------------------
 
 
+def with_answers(words: Mapping[str, str], given: Mapping[str, str] | None) -> dict[str, str]:
+    """Return the meanings of statuses. The `given` ones replace others in any letter case."""
+    known = {word.strip().casefold() for word in given or ()}
+    return {at: words[at] for at in words if at.casefold() not in known} | dict(given or {})
+
+
 @define
 class Table:
     """A file whose format and columns are known. Its rows can be read repeatedly."""
-
-    is_guessed: ClassVar[bool] = False
-    """Whether the layout was suggested, rather than given by the user."""
 
     layout: Layout
     wanted: Wanted
     options: ReadingOptions
     locations: Sequence[str]
-    source: Rows
-    headings: list[str] = field(factory=list)
-    """All headings as written in the file. For JSON, all keys seen so far."""
-    columns: Columns = field(factory=Columns)
+    source: Rows = lambda *_: iter(())
+    columns: Columns = Factory(lambda self: Columns([], self.wanted), takes_self=True)
+    """For JSON, the headings are all keys seen so far, and the positions are in each reader."""
     number_format: NumberFormat = field(init=False)
     heading_line: int = 0
     above: list[CellRow] = field(factory=list)
@@ -250,13 +250,14 @@ class Table:
     notes: list[str] = field(factory=list)
     """Notes for the import report on how the file was read."""
     digest: str = ""
+    is_plain: bool = True
+    """Whether every imported column has one of distinv's standard headings."""
+    unused: tuple[str, ...] = ()
+    """Headings of the columns that the import ignores."""
     _readers: dict[tuple[str, ...], RowReader] = field(factory=dict)
-    """Cached row readers, one for each set of JSON keys. Objects in one file can have different
-    keys.
-    """
-    _unused_keys: dict[str, None] = field(factory=dict)
+    """A reader for each set of JSON keys, which can differ from object to object."""
     _new_keys: dict[str, None] = field(factory=dict)
-    _has_plain_keys: bool = True
+    _has_locations: bool | None = None
 
     def __attrs_post_init__(self) -> None:
         self.number_format = NumberFormat(self.options.decimal)
@@ -290,29 +291,15 @@ class Table:
 
     def used_layout(self, in_units: bool | None) -> Layout:
         """Return the layout with everything that the options and the rows have added to it."""
-        given = self.options.statuses or {}
-        known = {word.strip().casefold() for word in given}
-        words = {word: each for word, each in self.words.items() if word.casefold() not in known}
+        statuses = with_answers(self.words, self.options.statuses)
         returns: Any = self.options.unmatched_returns
         decimal: Any = self.number_format.decimal or self.layout.decimal
-        return evolve(
-            self.layout,
-            statuses={**words, **given},
-            decimal=decimal,
-            in_units=in_units,
-            unmatched_returns=returns,
-        )
+        layout = evolve(self.layout, statuses=statuses, unmatched_returns=returns)
+        return evolve(layout, decimal=decimal, in_units=in_units)
 
     @property
-    def is_plain(self) -> bool:
-        """Whether every imported column has one of distinv's standard headings."""
-        return self._has_plain_keys if self.is_json else self._reader.is_plain
-
-    @property
-    def unused(self) -> tuple[str, ...]:
-        """Headings of the columns that the import ignores."""
-        names = self._unused_keys if self.is_json else self._reader.unused
-        return tuple(dict.fromkeys(name for name in names if name.strip()))
+    def headings(self) -> list[str]:
+        return self.columns.headings
 
     @property
     def meanings(self) -> dict[str, str]:
@@ -328,11 +315,15 @@ class Table:
                 row = CellRow(row.line, ["" if each is None else each for each in values])
             yield row
 
+    def column(self, at: int) -> Iterator[Any]:
+        """Yield the cells of one column, without repetitions of its heading."""
+        cells = (row.cells[at] for row in self.cell_rows() if at < len(row.cells))
+        return (cell for cell in cells if cell != self.headings[at])
+
     def heading_for(self, name: str) -> str:
         """Return the heading or JSON key of the column `name`, or "" if there is no such column."""
-        if positions := self.columns.cells.get(name):
-            return label_of(self.headings, positions[0])
-        return next((key for key, role in self.layout.columns.items() if role == name), "")
+        keys = (key for key, role in self.layout.columns.items() if role == name)
+        return self.columns.heading_for(name) or next(keys, "")
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows as named values.
@@ -343,8 +334,10 @@ class Table:
         amount, location, is_json = self.wanted.amount, self.location, self.is_json
         corrections = Corrections(self.wanted, self.options.statuses, self._direction_of)
         row = None
-        for row, reader, cells, values, problem in self._lines():
-            columns, layout = reader.columns, reader.layout
+        for row, reader, cells, problem in self._lines():
+            columns, layout, values = reader.columns, reader.layout, reader.values(cells)
+            invalid = self._tidy(values, reader, cells)
+            problem = problem or invalid
             try:
                 if layout.grouped or layout.sku_format != "cell":
                     corrections.complete(values, layout)
@@ -369,10 +362,7 @@ class Table:
             self._watch(Row(row.line, values, problem, skip), parts, reader, cells)
         if row is None:
             self.notes.append("the file has no rows")
-        given = self.options.columns if self.is_guessed else self.layout.columns
-        mapped = given.values() if isinstance(given, Mapping) else given or ()
-        labels = {name: self.heading_for(name) for name in MODIFIERS}
-        questions = corrections.questions(labels, [*mapped])
+        questions = corrections.questions(self.heading_for, self.columns.mapped)
         self.words |= {word: each for word, each in corrections.directions.items() if each}
         self._finish(questions)
 
@@ -390,7 +380,7 @@ class Table:
         """Observe a line that has been read. `parts` has its values for each location."""
         for at in reader.columns.unused:
             if cells[at] not in ("", [], {}) and at not in reader.nameless:
-                self._new_keys[label_of(reader.headings, at)] = None
+                self._new_keys[reader.columns.label(at)] = None
 
     def _finish(self, questions: Sequence[Question]) -> None:
         """Ask these questions, and any others that the whole file has raised."""
@@ -404,22 +394,18 @@ class Table:
         text = f"column {label!r:.60} is not in the layout"
         return Question("column", label, text, (ignore(label), *ways))
 
-    def _lines(self) -> Iterator[tuple[CellRow, RowReader, Sequence[Any], dict[str, Any], str]]:
-        """Yield each raw row with its reader, its cells, its values and its problem."""
-        reader = self._reader
-        width, amount = len(self.headings), self.wanted.amount
+    def _lines(self) -> Iterator[tuple[CellRow, RowReader, Sequence[Any], str]]:
+        """Yield each raw row with its reader, a cell for each heading, and its problem."""
+        reader, amount = RowReader(self.columns, self.layout), self.wanted.amount
         used = {at: name for name, each in self.columns.cells.items() for at in each}
         used |= {at: amount for each in self.columns.by_location.values() for at in each}
-        stray = ""
-        needs_location: bool | None = None
-        is_json = self.is_json
-        for row in self.source(self.heading_line, width):
-            cells, problem = row.cells, row.problem
+        stray, is_json = "", self.is_json
+        for row in self.source(self.heading_line, len(self.headings)):
+            cells, unreadable = row.cells, ""
             if not row.quoted:
                 self.is_export = False  # A spreadsheet resaved the file and may have mangled SKUs.
             if is_json:
                 reader = self._reader_of(tuple(cells))
-                width = len(reader.headings)
                 cells = ["" if cell is None else cell for cell in cells.values()]
             if row.note and row.note not in self.notes:
                 self.notes.append(row.note)
@@ -429,61 +415,40 @@ class Table:
                 )
                 if not cells:
                     continue
-                problem = problem or unreadable
             if cells and cells == reader.headings:
                 self.repeated_headings.add(row.line)
                 continue  # The headings are repeated on each printed page.
-            if len(cells) > width:
-                problem = problem or reader.problem(cells)
-            if is_json and not problem and (missing := reader.missing):
-                problem = (
-                    f"this object has no {missing[0]}; its keys are "
-                    f"{', '.join(reader.headings)!r:.200}"
-                )
+            problem = row.problem or unreadable or reader.problem(cells)
+            if lacking := len(reader.headings) - len(cells):
+                cells = [*cells, *[""] * lacking]
             if reader.nameless and not stray and (stray := reader.stray(cells)):
                 self.notes.append(
                     f"ignored text in a column without a heading, such as {stray!r:.60} in line "
                     f"{row.line}"
                 )
-            if len(cells) < width:
-                if self.is_listed and not problem:
-                    problem = (
-                        f"this line has only {len(cells)} cells, but {width} columns were "
-                        "listed; add the missing cells"
-                    )
-                cells = [*cells, *[""] * (width - len(cells))]
-            values = reader.values(cells)
-            if not self.is_literal:
-                self._clean(values)
-                if not values.get("sku") and reader.is_sum(values, cells, amount):
-                    values["sku"] = "Total"
-                is_needed = reader.layout.needs_location
-                if is_needed and "location" not in values and not self._lack_of(values):
-                    if needs_location is None:
-                        needs_location = self._names_locations()
-                    if needs_location and not problem:
-                        problem = "the location is missing; enter a location in every line"
-            if "variant" in values:
-                parts = [clean(str(each)) for each in values.pop("variant") if not is_blank(each)]
-                if parts and self._lack_of(values) not in ("sku", "total"):
-                    values["sku"] = "-".join([str(values["sku"]), *parts])
-            if (
-                "subtract" in values
-                and amount not in reader.columns.cells
-                and is_negative(values["subtract"])
-            ):
-                problem = problem or "a quantity to subtract cannot be negative"
-            yield row, reader, cells, values, problem
+            yield row, reader, cells, problem
 
-    def _names_locations(self) -> bool:
-        """Return whether any row has a value in the location column."""
-        positions = self.columns.cells.get("location", ())
-        return any(
-            not is_blank(row.cells[at]) and row.cells[at] != self.headings[at]
-            for row in self.cell_rows()
-            for at in positions
-            if at < len(row.cells)
-        )
+    def _tidy(self, values: dict[str, Any], reader: RowReader, cells: Sequence[Any]) -> str:
+        """Clean a row's values and complete its SKU. Return why the row is invalid, or else ""."""
+        amount = self.wanted.amount
+        if not self.is_literal:
+            self._clean(values)
+            if not values.get("sku") and reader.is_sum(values, cells, amount):
+                values["sku"] = "Total"
+        if "variant" in values:
+            parts = [clean(str(each)) for each in values.pop("variant") if not is_blank(each)]
+            if parts and self._lack_of(values) not in ("sku", "total"):
+                values["sku"] = "-".join([str(values["sku"]), *parts])
+        if reader.layout.needs_location and "location" not in values and not self.is_literal:
+            if self._has_locations is None:
+                places = map(self.column, self.columns.cells.get("location", ()))
+                self._has_locations = not all(map(is_blank, itertools.chain(*places)))
+            if self._has_locations and not self._lack_of(values):
+                return "the location is missing; enter a location in every line"
+        only_subtracts = "subtract" in values and amount not in reader.columns.cells
+        if only_subtracts and is_negative(values["subtract"]):
+            return "a quantity to subtract cannot be negative"
+        return ""
 
     def _lack_of(self, values: Mapping[str, Any]) -> str:
         """Return the name of the column that a row lacks, `total` for a total, or else ""."""
@@ -521,27 +486,24 @@ class Table:
         """Return whether the keys of the JSON object under `key` are columns of their own."""
         return any(label.startswith(f"{key}.") for label in self.layout.columns)
 
-    def _json_reader(self, keys: Sequence[str]) -> RowReader:
-        known = {*positions_of(self.layout.columns, keys).values()}
-        new = {at: self.role_of(key) for at, key in enumerate(keys) if at not in known}
-        own = {role: role for role in new.values() if role}
+    def _json_reader(self, keys: list[str]) -> RowReader:
+        new = Columns(keys, self.wanted).choose(self.layout.columns).unused
+        own = {role: role for at in new if (role := self.role_of(keys[at]))}
         self.layout = evolve(self.layout, columns={**self.layout.columns, **own})
-        reader = RowReader(keys, self.layout, self.wanted)
-        reader.columns = evolve(reader.columns, unused=tuple([at for at in new if not new[at]]))
-        return reader
+        return RowReader(Columns(keys, self.wanted).choose(self.layout.columns), self.layout)
 
-    @property
-    def _reader(self) -> RowReader:
-        reader = RowReader(self.headings, self.layout, self.wanted)
-        reader.columns = self.columns
-        return reader
+    def note_headings(self, reader: RowReader) -> None:
+        """Update `is_plain` and `unused` for the headings of the file, or of a JSON object."""
+        self.is_plain &= reader.is_plain
+        names = [reader.headings[at] for at in reader.columns.unused]
+        self.unused = tuple(dict.fromkeys([*self.unused, *filter(str.strip, names)]))
 
     def _reader_of(self, names: tuple[str, ...]) -> RowReader:
         reader = self._readers.get(names)
         if reader is None:
             # JSON can contain lone surrogates, which no report could print.
             headings = [name.encode(errors="backslashreplace").decode() for name in names]
-            self.headings = [*dict.fromkeys([*self.headings, *headings])]
+            self.columns.headings = [*dict.fromkeys([*self.headings, *headings])]
             if len(self.headings) > COLUMNS_MAX:
                 raise InvalidRequest(
                     f"the JSON objects have more than {COLUMNS_MAX:,} different keys; remove the "
@@ -550,6 +512,5 @@ class Table:
             if len(self._readers) == _READERS_MAX:
                 self._readers.clear()
             reader = self._readers[names] = self._json_reader(headings)
-            self._has_plain_keys &= reader.is_plain
-            self._unused_keys |= dict.fromkeys(reader.unused)
+            self.note_headings(reader)
         return reader

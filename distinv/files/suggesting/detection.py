@@ -4,45 +4,24 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from itertools import islice, pairwise
+from itertools import islice, pairwise, takewhile
 from pathlib import Path
 
 from attrs import evolve
 
 from distinv.errors import AnswerNeeded, InvalidRequest
-from distinv.files.parsing.cells import (
-    CellRow,
-    Rows,
-)
+from distinv.files.parsing.cells import CellRow, Rows
 from distinv.files.parsing.encodings import inspect_file
 from distinv.files.questions import answer, asking
+from distinv.files.reading import opening
 from distinv.files.reading.cell_formats import number_of
-from distinv.files.reading.columns import (
-    Columns,
-    Wanted,
-    heading_of,
-    label_of,
-    labels_of,
-    positions_of,
-)
-from distinv.files.reading.opening import (
-    HEADING_ROWS,
-    above_headings,
-    candidates_of,
-    check_one_sheet,
-    finish_opening,
-    format_of,
-    headings_in,
-)
-from distinv.files.reading.table import ReadingOptions, Table
+from distinv.files.reading.columns import Columns, Wanted, heading_of, labels_of, positions_of
+from distinv.files.reading.opening import HEADING_ROWS
+from distinv.files.reading.table import ReadingOptions, RowReader, Table
 from distinv.files.suggesting.guessed_table import GuessedTable
 from distinv.files.suggesting.headings import SCANNER_HEADINGS, direction_of, matches
 from distinv.files.suggesting.missing_columns import is_number, missing_questions
-from distinv.files.suggesting.places import (
-    labeled_place,
-    resembles,
-    sheet_place,
-)
+from distinv.files.suggesting.places import labeled_place, resembles, sheet_place
 from distinv.files.suggesting.topics import topic_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import MAIN, Question
@@ -68,22 +47,23 @@ def open_table(
     draft may lack columns, and takes the first answer to each question about them.
     """
     content = inspect_file(path, purpose, options.encoding)
-    format = format_of(path, content, options.format)
+    format = opening.format_of(path, content, options.format)
     layout = Layout.from_dict({"kind": purpose.partition(" ")[0], "format": format, "columns": {}})
-    table = GuessedTable(layout, wanted, options, locations, lambda *_: iter(()), is_draft=is_draft)
+    table = GuessedTable(layout, wanted, options, locations, is_draft=is_draft)
     name = ""
     if not table.is_json:
-        candidates = candidates_of(path, content, options)
+        candidates = opening.candidates_of(path, content, options)
         table = _with_headings(candidates, table) or _without_headings(candidates, table)
         name = next(name for name, rows in candidates.items() if rows is table.source)
-    finish_opening(table, path, content, name)
+    elif isinstance(options.columns, Mapping):
+        table.columns.mapped.update(options.columns.values())
+    opening.finish_opening(table, path, content, name)
     if not table.is_json and "location" in wanted.all and not table.location:
         _find_location(table, "" if content.encoding else name)
     if table.kind == "adjust" and not table.is_json and not table.is_listed:
         _find_direction(table)
-    table.layout = table.suggest(table.headings, table.columns)
-    if "lot" in table.columns.cells or options.repeated_lines == "add":
-        table.columns = evolve(table.columns, has_lots=True)
+    table.layout = table.suggest(table.columns)
+    table.note_headings(RowReader(table.columns, table.layout))
     if table.columns.system is not None:
         table.notes.append(f"read as {table.columns.system.name}")
     return table
@@ -93,87 +73,59 @@ def _find_direction(table: Table) -> None:
     """Read a column such as `Type` as the direction if all its words are known, for both ways."""
     columns = table.columns
     kinds = [at for at in columns.unused if topic_of(table.headings[at]) == "kind"]
-    if "direction" in columns.cells or "subtract" in columns.cells or not kinds:
-        return
-    found = [at for at in kinds if _has_directions(table, at)]
-    if len(found) == 1:
-        unused = tuple([at for at in columns.unused if at not in found])
-        table.columns = evolve(
-            columns, cells={**columns.cells, "direction": (*found,)}, unused=unused
-        )
-
-
-def _has_directions(table: Table, at: int) -> bool:
-    directions = {"": "", table.headings[at]: ""}  # The headings may be repeated.
-    for row in table.cell_rows():
-        word = str(row.cells[at]) if at < len(row.cells) else ""
-        if word not in directions:
-            if (direction := direction_of(word)) is None:
-                return False
-            directions[word] = direction
-    return {"in", "out"} <= {*directions.values()}
+    ways = {at: {direction_of(cell) for cell in table.column(at) if cell != ""} for at in kinds}
+    found = [at for at in kinds if ways[at] == {"in", "out"}]
+    if len(found) == 1 and "direction" not in columns.cells and "subtract" not in columns.cells:
+        columns.assign("direction", *found)
 
 
 def _with_headings(candidates: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable | None:
     """Return the table whose heading row matches the most columns, or None if no row qualifies."""
-    wanted, options = blank.wanted, blank.options
-    if isinstance(options.columns, Sequence):
+    given = blank.options.columns
+    if isinstance(given, Sequence):
         return None
-    best: GuessedTable | None = None
-    best_score = 0
-    matching: dict[str, GuessedTable] = {}
-    problem: InvalidRequest | None = None
-    problem_width = 0
-    scans: GuessedTable | None = None
+    tables: list[tuple[str, GuessedTable]] = []
+    problems: dict[int, InvalidRequest] = {}  # The first error for each width of a row
     for name, rows in candidates.items():
         for row in islice(rows(0, 0), HEADING_ROWS):
-            headings = headings_in(row)
-            table = evolve(blank, source=rows, headings=headings, heading_line=row.line)
+            headings = opening.headings_in(row)
             try:
-                table.columns = columns = table.find_columns(headings)
+                found = blank.find_columns(headings)
             except InvalidRequest as error:
-                if problem is None or _width(row) > problem_width:
-                    problem, problem_width = _in_line(row.line, error), _width(row)
+                problems.setdefault(_width(row), _in_line(row.line, error))
                 continue
-            found = len(columns.cells) + len(columns.by_location)
-            if not columns.satisfies(wanted):
-                if scans is None and wanted.amount and _are_scans(table):
-                    scans, table.layout = table, evolve(table.layout, scans=True)
-                continue
-            matching.setdefault(name, table)
-            if found > best_score:
-                best, best_score = table, found
-    if blank.layout.format == "xlsx":
-        check_one_sheet([*matching])
-    for first in matching.values():
-        if best and first.source is best.source:
-            _check_no_rows_between(first, best)
-    best = best or scans
+            tables.append((name, evolve(blank, source=rows, columns=found, heading_line=row.line)))
+    if complete := [(name, table) for name, table in tables if not table.columns.missing]:
+        if blank.layout.format == "xlsx":
+            opening.check_one_sheet([*dict(complete)])
+        name, best = max(complete, key=lambda each: _role_count(each[1]))
+        _check_no_rows_between(next(table for at, table in complete if at == name), best)
+    elif scans := next((table for _, table in tables if _are_scans(table)), None):
+        best = evolve(scans, layout=evolve(scans.layout, scans=True))
+    else:
+        return None
     # A title such as "Items" looks like the heading of a SKU column.
-    if problem and best and sum(map(bool, best.headings)) == 1 < problem_width:
-        raise problem
-    if best is not None and isinstance(options.columns, Mapping):
-        for heading in options.columns:
-            if not positions_of([heading], best.headings):
-                names = ", ".join(map(repr, filter(None, best.headings)))
-                raise InvalidRequest(
-                    f"the file has no column {heading!r:.60}; its headings are {names:.500}"
-                )
+    if problems and sum(map(bool, best.headings)) == 1 < max(problems):
+        raise problems[max(problems)]
+    for heading in given or ():
+        if not positions_of([heading], best.headings):
+            names = ", ".join(map(repr, filter(None, best.headings)))
+            raise InvalidRequest(
+                f"the file has no column {heading!r:.60}; its headings are {names:.500}"
+            )
     return best
+
+
+def _role_count(table: Table) -> int:
+    return len(table.columns.cells) + len(table.columns.by_location)
 
 
 def _check_no_rows_between(first: Table, second: Table) -> None:
     """Raise InvalidRequest if the upper of two heading rows has data of its own."""
-    for row in first.cell_rows():
-        if row.line >= second.heading_line:
-            return
+    for row in takewhile(lambda row: row.line < second.heading_line, first.cell_rows()):
         has_data = any(map(is_number, row.cells)) or not first.wanted.amount
-        if (
-            has_data
-            and _width(row) > 1
-            and len([*first.columns.cells, *first.columns.by_location]) > 1
-        ):
-            raise above_headings(row.line, second.heading_line)
+        if has_data and _width(row) > 1 and _role_count(first) > 1:
+            raise opening.above_headings(row.line, second.heading_line)
 
 
 def _width(row: CellRow) -> int:
@@ -211,7 +163,7 @@ def _find_location(table: GuessedTable, sheet: str) -> None:
             if table.is_draft:
                 table.layout = evolve(table.layout, location=max(names, key=len))
                 return
-            label = label_of(table.headings, columns.cells[amount][0])
+            label = columns.heading_for(amount)
             answers = [
                 answer(f"book every line at {name!r}", columns={label: f"{amount}@{name}"})
                 for name in (*sorted(names, key=len, reverse=True), MAIN)
@@ -227,11 +179,7 @@ def _spaced(text: str) -> str:
 
 
 def _without_headings(candidates: Mapping[str, Rows], blank: GuessedTable) -> GuessedTable:
-    """Return the table for a file without headings.
-
-    The user must have listed the columns, or the file must contain barcode scans. Otherwise this
-    raises InvalidRequest.
-    """
+    """Return the table for listed columns or for barcode scans, or else ask for the headings."""
     wanted, options = blank.wanted, blank.options
     first = {name: next(rows(0, 0), None) for name, rows in candidates.items()}
     filled = {name: row for name, row in first.items() if row is not None}
@@ -254,22 +202,17 @@ def _without_headings(candidates: Mapping[str, Rows], blank: GuessedTable) -> Gu
             f"invalid columns {list(listed)!r:.100}: list the columns in file order, including "
             f"sku. Valid names are {', '.join(wanted.all)}, or '' to ignore a column."
         )
-    named = {name: (at,) for at, name in enumerate(listed) if name}
-    unused = tuple([at for at, name in enumerate(listed) if not name])
     headings = [name or f"column {number}" for number, name in enumerate(listed, 1)]
-    scans = wanted.amount != "" and wanted.amount not in listed
-    return evolve(
-        blank,
-        layout=evolve(blank.layout, heading_row=0, scans=scans),
-        source=candidates[widest],
-        headings=headings,
-        columns=Columns(named, {}, unused),
-    )
+    columns = Columns(headings, wanted, mapped={*listed})
+    for name, at in {name: at for at, name in enumerate(listed) if name}.items():
+        columns.assign(name, at)
+    layout = evolve(blank.layout, heading_row=0, scans=wanted.amount not in ("", *listed))
+    return evolve(blank, layout=layout, source=candidates[widest], columns=columns)
 
 
 def _are_scans(table: Table) -> bool:
     """Return whether the table has only a SKU column and scanner metadata, but no quantities."""
-    rest = {at: heading_of(table.headings[at]) for at in table.columns.unused}
+    rest = table.columns.rest
     if set(table.columns.cells) != {"sku"} or not {*rest.values()} <= SCANNER_HEADINGS:
         return False
     return not any(_has_quantities(table, at) for at in rest if rest[at] not in _NUMBERED)
@@ -277,8 +220,7 @@ def _are_scans(table: Table) -> bool:
 
 def _has_quantities(table: Table, at: int) -> bool:
     """Return whether a column has numbers that are neither timestamps nor line numbers."""
-    cells = (str(row.cells[at]) for row in table.cell_rows() if at < len(row.cells))
-    found = (_QUANTITY.fullmatch(cell.strip()) for cell in cells)
+    found = (_QUANTITY.fullmatch(str(cell).strip()) for cell in table.column(at))
     numbers = [int(each[1]) for each in found if each]
     return 0 < len(numbers) < 3 or any(one + 1 != other for one, other in pairwise(numbers))
 
@@ -308,10 +250,8 @@ def _likeliest(candidates: Mapping[str, Rows], blank: GuessedTable) -> GuessedTa
         raise _in_line(rows[at].line, error) from None
     line, below = rows[at].line, [row.cells for row in rows[at + 1 :]]
     if not blank.is_draft:
-        raise asking(*missing_questions(line, headings, columns, wanted, below, blank.locations))
+        raise asking(*missing_questions(line, columns, below, blank.locations))
     if not columns.cells and any(number_of(each) is not None for each in headings):
-        line, headings = 0, labels_of([""] * len(headings))
+        line, columns.headings = 0, labels_of([""] * len(headings))
     layout = evolve(blank.layout, heading_row=line)
-    return evolve(
-        blank, layout=layout, source=source, headings=headings, columns=columns, heading_line=line
-    )
+    return evolve(blank, layout=layout, source=source, columns=columns, heading_line=line)

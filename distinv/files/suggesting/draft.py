@@ -53,7 +53,7 @@ def draft(
     table = open_table(Path(path), wanted, kind, options, locations, is_draft=True)
     doubts: dict[str, str] = {}
     try:
-        if table.is_json or table.has_scans or table.columns.satisfies(wanted):
+        if table.is_json or table.has_scans or not table.columns.missing:
             deque(table.rows(), 0)
     except AnswerNeeded as error:
         if error.questions[0].kind in ("encoding", "location"):

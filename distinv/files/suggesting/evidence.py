@@ -15,16 +15,16 @@ from attrs import Factory, define, evolve
 
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import folded, is_blank, is_total, number_of
-from distinv.files.reading.columns import heading_of, ignore, label_of
-from distinv.files.reading.corrections import flag_of, is_negative
+from distinv.files.reading.columns import Columns, heading_of, ignore
+from distinv.files.reading.corrections import is_negative
 from distinv.files.reading.table import RowReader, Table
 from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.missing_columns import DATE
-from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
+from distinv.files.suggesting.statuses import DONE, meaning_of, meaning_of_flag
 from distinv.files.suggesting.topics import Topic, topic_of, words_in
-from distinv.files.words import PACKS, PIECES, STOCKLESS
+from distinv.files.words import PACKS, PIECES, STOCKLESS, flag_of
 from distinv.model import MAIN, Question
 
 CHUNK_ROWS = 1_000
@@ -48,7 +48,7 @@ class _Column:
 
     label: str
     topic: Topic
-    reader: RowReader
+    columns: Columns
     signs: dict[str, set[int]] = Factory(dict)
     """The first values, each with the signs of the quantities beside it."""
     locations: set[str] = Factory(set)
@@ -67,12 +67,11 @@ class _Column:
 
     def beside(self, role: str) -> str:
         """Return the heading of the column that has this role, or else ""."""
-        positions = self.reader.columns.cells.get(role)
-        return label_of(self.reader.headings, positions[0]) if positions else ""
+        return self.columns.heading_for(role)
 
     def is_decided(self, role: str) -> bool:
         """Return whether the user or the shop system chose the column for this role."""
-        columns = self.reader.columns
+        columns = self.columns
         return role in columns.mapped or (columns.system is not None and role in columns.cells)
 
     def ask(self, text: str, **ways: str) -> Question:
@@ -114,15 +113,15 @@ class Evidence:
             # A reason such as "sale" is a direction too.
             roles = {"reason", "note"} - columns.mapped if self._kind == "adjust" else ()
             for at in (*columns.unused, *[at for x in roles for at in columns.cells.get(x, ())]):
-                label, heading = label_of(reader.headings, at), reader.headings[at]
+                label, heading = columns.label(at), reader.headings[at]
                 topic = topic_of(heading) if at in columns.unused else "other"
-                column = self._columns.setdefault(label, _Column(label, topic, reader))
+                column = self._columns.setdefault(label, _Column(label, topic, columns))
                 texts = [str(cells[at]) for cells, _ in rows]
                 column.rows += len(rows)
                 column.locations |= self._locations.intersection(texts)
                 # A price in JSON has a decimal point in every country.
-                if topic == "money" and not self._table.is_json:
-                    self._table.number_format.note_prices(label, [cells[at] for cells, _ in rows])
+                if label in reader.layout.prices and not self._table.is_json:
+                    self._table.number_format.note_prices([cells[at] for cells, _ in rows])
                 if len(column.signs) > VALUES_MAX and (column.differs or not column.numbers):
                     continue
                 for text, amount in dict.fromkeys(zip(texts, amounts, strict=True)):
@@ -141,7 +140,7 @@ class Evidence:
         others = [each for each in self._columns.values() if self._is_other_location(each)]
         questions = [self._other_locations(others)] if others else []
         for column in self._columns.values():
-            system = column.reader.columns.system
+            system = column.columns.system
             is_ignored = system is not None and heading_of(column.label) in system.ignored
             is_filled = not all(map(is_blank, column.signs)) or "+" in column.label
             if is_filled and not is_ignored and column not in others:
@@ -150,7 +149,7 @@ class Evidence:
 
     def _is_other_location(self, column: _Column) -> bool:
         """Return whether a heading stands for the stock at one of several locations."""
-        columns, label, amount = column.reader.columns, column.label, self._wanted.amount
+        columns, label, amount = column.columns, column.label, self._wanted.amount
         if not amount or columns.system or "location" in columns.cells or not column.numbers:
             return False
         if label in self._locations or places.existing_place(label, self._table.locations):
@@ -163,9 +162,9 @@ class Evidence:
         return is_named and is_whole and not column.topic and amount == "on_hand"
 
     def _other_locations(self, others: Sequence[_Column]) -> Question:
-        amount, reader, labels = self._wanted.amount, others[0].reader, [at.label for at in others]
-        located = reader.columns.by_location.items()
-        used = {label_of(reader.headings, at): name for name, (at, *_) in located}
+        amount, columns = self._wanted.amount, others[0].columns
+        labels = [each.label for each in others]
+        used = {columns.label(at): name for name, (at, *_) in columns.by_location.items()}
         read = [*filter(None, [others[0].beside(amount)])]
         answers = places.per_location([*read, *labels], amount, self._table.locations, used)
         answers.append(answer("ignore these columns", columns=dict.fromkeys(labels, "")))
@@ -176,7 +175,7 @@ class Evidence:
         return Question("column", labels[0], text, tuple(answers))
 
     def _location(self, column: _Column) -> Question | None:
-        columns, label, words = column.reader.columns, column.label, column.words
+        columns, label, words = column.columns, column.label, column.words
         is_placed = columns.by_location or (self._has_locations and column.is_decided("location"))
         if is_placed or label == column.beside("note"):
             return None
@@ -211,7 +210,7 @@ class Evidence:
         if len(words) != 1:  # In a delivery, very many values are bins.
             return bool(words) or self._wanted.subject == "stock"
         # A single name may be one of several branches, each with a file of its own.
-        is_only = column.reader.columns.system or self._kind == "count" or column.numbers
+        is_only = column.columns.system or self._kind == "count" or column.numbers
         return not is_only and not places.means_main(column.words[0])
 
     def _packs(self, column: _Column) -> Question | None:
@@ -239,7 +238,7 @@ class Evidence:
         may_be_ordered = self._kind == "receive" and not _ARRIVED.search(used)
         if column.topic == "reversal" or (column.topic, subject) == ("outflow", "changes"):
             is_evident = bool(ways) and any(numbers) and all(map(float.is_integer, numbers))
-        elif amount in column.reader.columns.mapped or topic_of(used) == "count":
+        elif amount in column.columns.mapped or topic_of(used) == "count":
             return None
         elif may_be_ordered and "backorder" in name:
             is_evident = any(numbers)
@@ -249,7 +248,7 @@ class Evidence:
         else:
             is_quantity = matches(amount, label) or matches("quantity", label)
             is_quantity |= may_be_ordered and column.topic == "quantity" and "accept" in name
-            is_evident = is_quantity and column.differs and not column.reader.columns.system
+            is_evident = is_quantity and column.differs and not column.columns.system
         if not used or not is_evident:
             return None
         ways = {role: way for role, way in ways.items() if not column.beside(role)}
@@ -260,7 +259,7 @@ class Evidence:
     def _tracking(self, column: _Column) -> Question | None:
         # A system writes 0 for an item whose stock it does not track. JSON omits empty cells.
         zeros = [word for word, signs in column.signs.items() if signs == {0}]
-        is_evident = not column.reader.columns.system and any(
+        is_evident = not column.columns.system and any(
             heading_of(word) in STOCKLESS
             or (_NEGATION.match(word) and topic_of(word) == "tracking")
             for word in {*zeros} & {*column.words}
@@ -296,7 +295,8 @@ class Evidence:
             unknown = [at for at in words if direction_of(at) != "in" and meaning_of(at) != "sold"]
             if topic in ("kind", "status") and unknown and not self._has_negatives:
                 is_evident |= any(map(_is_reversal, words))
-                is_evident |= _is_status(column) and len(words) > 1 and not is_received
+                is_unclear = len(words) > 1 or (_is_own_status(label) and not _is_done(words[0]))
+                is_evident |= _is_status(column) and is_unclear and not is_received
                 is_evident |= is_unsigned and topic == "kind" and len(column.numbers) != 1
         if self._kind == "receive" and not is_received:
             is_evident |= _has_not_arrived(column)
@@ -316,7 +316,7 @@ def _code(column: _Column) -> Question | None:
 
 
 def _status(column: _Column) -> Question | None:
-    words, label, is_system = column.words, column.label, bool(column.reader.columns.system)
+    words, label, is_system = column.words, column.label, bool(column.columns.system)
     meanings, flags = {*map(meaning_of, words)}, {*map(flag_of, words)}
     ways = {"status": "read it as a status"}
     if column.topic == "reversal":
@@ -345,6 +345,15 @@ def _is_status(column: _Column) -> bool:
     """Return whether a column holds statuses. A state may be part of an address."""
     is_known = any(len(word) > 2 and meaning_of(word) for word in column.words)
     return column.topic == "status" and (is_known or not heading_of(column.label).endswith("state"))
+
+
+def _is_own_status(label: str) -> bool:
+    """Return whether a status describes the line, rather than its payment, for example."""
+    return bool(matches("status", label) or _ARRIVED.search(label))
+
+
+def _is_done(word: str) -> bool:
+    return bool(flag_of(word) or meaning_of(word) == "neutral" or heading_of(word) in DONE)
 
 
 def _is_open(word: str) -> bool:

@@ -6,7 +6,7 @@ import itertools
 import re
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
-from typing import Any, ClassVar
+from typing import Any
 
 from attrs import define, evolve, field
 
@@ -14,21 +14,15 @@ from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import clean
-from distinv.files.reading.columns import (
-    Columns,
-    heading_of,
-    ignore,
-    label_of,
-    positions_of,
-)
+from distinv.files.reading.columns import Columns, heading_of, ignore, positions_of
 from distinv.files.reading.table import Row, RowReader, Table
 from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.evidence import Evidence
-from distinv.files.suggesting.headings import direction_of, matches
+from distinv.files.suggesting.headings import LOTS, direction_of, matches
 from distinv.files.suggesting.missing_columns import choices, missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock, section_place
 from distinv.files.suggesting.statuses import MEANINGS, USUAL
-from distinv.files.suggesting.topics import names_lot, topic_of
+from distinv.files.suggesting.topics import PRICE, is_lot_detail, names_lot, topic_of
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import MAIN, Question
 
@@ -40,8 +34,6 @@ _ID = re.compile(r"^n$|^id|(id|no|nr|number|nummer|numero|code)$")
 @define
 class GuessedTable(Table):
     """A file that is imported without a layout."""
-
-    is_guessed: ClassVar[bool] = True
 
     is_draft: bool = False
     """Whether a person will correct the layout, so that ambiguous headings raise no error."""
@@ -56,49 +48,40 @@ class GuessedTable(Table):
     def find_columns(self, headings: Sequence[str]) -> Columns:
         """Identify the columns from `headings`. Raises InvalidRequest if they are ambiguous."""
         given = self.options.columns if isinstance(self.options.columns, Mapping) else {}
-        create = self.options.create is True
         while True:
             try:
-                return find_columns(headings, self.wanted, given, self.locations, create=create)
+                chosen = Columns([*headings], self.wanted).choose(given)
+                return find_columns(chosen, self.locations, create=self.options.create is True)
             except AnswerNeeded as error:
                 roles = {**first_roles(error.questions), **given}
                 if not self.is_draft or roles == given:
                     raise
                 given = roles
 
-    def suggest(self, headings: Sequence[str], columns: Columns) -> Layout:
+    def suggest(self, columns: Columns) -> Layout:
         """Return the layout for these columns, and record which of its roles are guesses."""
-        labels, system, given = self.labels(headings), columns.system, self.options.columns
+        headings, system, given = columns.headings, columns.system, self.options.columns
+        adds_up = self.kind == "set" and (system.has_lots if system else _find_lots(columns))
+        labels = self.labels(headings)
         roles = {at: IGNORE for at, heading in enumerate(headings) if heading.strip()}
-        adds_up = columns.has_lots and self.kind == "set"
-        if adds_up and not system:
-            roles |= {at: "lot" for at in columns.unused if names_lot(headings[at])}
         order = [*range(len(headings))]
         located = {f"{self.wanted.amount}@{name}": at for name, at in columns.by_location.items()}
         for role, positions in {**columns.cells, **located}.items():
             for place, at in zip(sorted(positions), positions, strict=True):
                 roles[at], order[place] = role, at  # The preferred column of a role comes first.
         named = {labels[at]: roles[at] for at in order if at in roles}
-        if self.layout.heading_row and not (system and system.source):
+        is_own = self.is_export or is_exported(headings, is_workbook=not self.is_literal)
+        if self.layout.heading_row and not is_own and not (system and system.source):
             chosen = {labels[at] for at in positions_of(given or (), headings).values()}
-            own = (
-                {*headings}
-                if is_exported(headings, is_workbook=not self.is_literal) or self.is_export
-                else {"problem"}
-            )
             for label, role in named.items():
-                if (
-                    label not in chosen
-                    and label not in own
-                    and heading_of(label) != heading_of(role)
-                ):
+                if label not in (*chosen, "problem") and heading_of(label) != heading_of(role):
                     self.unconfirmed.setdefault(label, role)
-        adds_up &= "lot" not in roles.values()
-        repeated: Any = self.options.repeated_lines or ("add" if adds_up else None)
+        repeated: Any = "add" if adds_up else self.options.repeated_lines
         return evolve(
             self.layout,
             columns=named,
             words={key: MEANINGS[key] for key in USUAL.split() if self.kind == "orders"},
+            prices=tuple([at for at in named if PRICE.search(at) and topic_of(at) == "money"]),
             needs_location=columns.guesses_locations,
             repeated_lines=repeated,
             grouped=system is not None,
@@ -116,10 +99,8 @@ class GuessedTable(Table):
 
     def _json_reader(self, keys: Sequence[str]) -> RowReader:
         columns = self.find_columns(keys)
-        reader = RowReader(keys, self.suggest(keys, columns), self.wanted)
-        reader.columns, roles = columns, dict(self.layout.columns)
-        for key, role in reader.layout.columns.items():
-            roles.setdefault(key, role)
+        reader, roles = RowReader(columns, self.suggest(columns)), dict(self.layout.columns)
+        roles |= {key: role for key, role in reader.layout.columns.items() if key not in roles}
         for key, role in reader.layout.columns.items():
             if roles[key] != role:  # The key stands in for another, which therefore comes first.
                 earlier = roles.pop(key)
@@ -146,24 +127,20 @@ class GuessedTable(Table):
         self._is_placed = self._is_placed or "location" in parts[0]
         if self._reasons is not None:
             reasons = [row.skip or self._lack_of(part) for part in parts]
-            is_unusable = all(reasons) and not row.problem
-            self._reasons = (
-                dict.fromkeys(reasons, row.line) | self._reasons if is_unusable else None
-            )
-        if self.wanted.amount not in row.values and not (
-            self._is_placed or self._section or self.is_json
-        ):
+            lines = dict.fromkeys(reasons, row.line) | self._reasons
+            self._reasons = lines if all(reasons) and not row.problem else None
+        may_be_title = self.wanted.amount not in row.values and not self.is_json
+        if may_be_title and not self._is_placed and not self._section:
             name = section_place(cells, self.locations)
             self._section = (row.line, name) if name else None
         if not row.problem and not row.skip and not self.is_listed:
             self._evidence.add(reader, cells, row.values)
 
     def _finish(self, questions: Sequence[Question]) -> None:
-        if self.is_json and self.headings and self._reader.missing:
-            columns, rows = self.find_columns(self.headings), self._sample()
-            super()._finish(
-                missing_questions(0, self.headings, columns, self.wanted, rows, self.locations)
-            )
+        keys = self.headings if self.is_json else []
+        if keys and Columns(keys, self.wanted).choose(self.layout.columns).missing:
+            columns = self.find_columns(keys)
+            super()._finish(missing_questions(0, columns, self._sample(), self.locations))
         if self._reasons:  # A SKU such as "Total" is judged later, against the existing items.
             self._reasons.pop("total", None)
         if self._reasons and (question := self._unusable(self._reasons)):
@@ -214,9 +191,7 @@ class GuessedTable(Table):
                 return None
             label = self.heading_for("tracked") or self.heading_for("untracked")
             for rule in self.layout.skip:
-                ignored = [
-                    at for at in (*rule.when, *rule.unless) if self.layout.columns[at] == IGNORE
-                ]
+                ignored = [at for at in (*rule.when, *rule.unless) if at not in self.meanings]
                 label = ignored[0] if ignored and rule.reason in skips else label
             text = (
                 f"nothing can be imported: the file has only lines {' and '.join(sorted(skips))} "
@@ -231,8 +206,7 @@ class GuessedTable(Table):
         if isinstance(self.options.columns, Sequence):
             return Question("missing_column", name, text)
         columns = self.find_columns(self.headings) if self.is_json else self.columns
-        answers = choices(name, self.headings, columns, self._sample())
-        return Question("missing_column", name, text, tuple(answers))
+        return Question("missing_column", name, text, tuple(choices(name, columns, self._sample())))
 
     def column_with(self, skus: Container[str], least: int, *, short_ids: bool) -> str:
         """Return the heading of an unused column or a column of barcodes that holds at least
@@ -244,24 +218,35 @@ class GuessedTable(Table):
         found: set[tuple[str, str]] = set()
         ids: dict[str, list[int]] = {}
         for row in self.source(self.heading_line, len(self.headings)):
-            headings, columns, cells = self.headings, self.columns, row.cells
+            columns, cells = self.columns, row.cells
             if self.is_json:
-                reader = self._reader_of(tuple(cells))
-                headings, columns, cells = reader.headings, reader.columns, [*cells.values()]
+                columns, cells = self._reader_of(tuple(cells)).columns, [*cells.values()]
             names = columns.cells.get("name", ()) if self.wanted.amount else ()
             for at in (*columns.unused, *columns.cells.get("barcode", ()), *names):
                 cell = cells[at] if at < len(cells) else ""
                 code = clean(str(cell)) if type(cell) in (str, int) else ""
                 if len(code) > 3 or not code.isdecimal():
                     if code in skus:
-                        found.add((label_of(headings, at), code))
-                elif short_ids and _ID.search(heading_of(headings[at])):
-                    ids.setdefault(label_of(headings, at), []).append(int(code))
+                        found.add((columns.label(at), code))
+                elif short_ids and _ID.search(heading_of(columns.headings[at])):
+                    ids.setdefault(columns.label(at), []).append(int(code))
         for label, numbers in ids.items():
             if sorted(numbers) != [*range(min(numbers), max(numbers) + 1)]:
                 found.update((label, str(each)) for each in numbers if str(each) in skus)
         counts = Counter(label for label, _ in sorted(found)).most_common(1)
         return counts[0][0] if counts and counts[0][1] >= least else ""
+
+
+def _find_lots(columns: Columns) -> bool:
+    """Find the columns of lots. Return whether any two lines of a level can be added up."""
+    headings, rest = columns.headings, columns.unused
+    unread = {*range(len(headings))}.difference(*columns.cells.values())
+    if LOTS.isdisjoint([heading_of(headings[at]) for at in unread]):
+        return False
+    # The columns stay unused, because they may also turn out to hold locations.
+    if lots := (*columns.cells.get("lot", ()), *[at for at in rest if names_lot(headings[at])]):
+        columns.cells["lot"] = lots
+    return not lots or {is_lot_detail(headings[at]) for at in unread - {*lots}} == {True}
 
 
 def first_roles(questions: Sequence[Question]) -> dict[str, str]:

@@ -17,8 +17,6 @@ def without_unit(cell: object) -> str:
     Qualifiers that change the meaning, as in `Qty (boxes)` or `Stock (min)`, are kept.
     """
     text = str(cell)[:HEADING_CHARS].casefold()
-    if "(" not in text and "[" not in text:
-        return heading_of(text)
     return heading_of(_QUALIFIER.sub(lambda found: "" if found[1] in PIECES else found[0], text))
 
 
@@ -135,7 +133,7 @@ NO_LOCATION = words_of(
     tags date updated created bin shelf season variant option margin rrp msrp discount preis ekpreis
     vkpreis einkaufspreis verkaufspreis mwst summe gesamt wert kategorie marke lieferant gewicht
     farbe grosse prix cout categorie marque fournisseur poids precio coste categoria marca proveedor
-    prezzo costo fornitore prijs merk leverancier"""
+    prezzo costo fornitore prijs merk leverancier scale attributes discontinued problem"""
 )
 """Common headings that must not be mistaken for location names."""
 
@@ -151,16 +149,13 @@ LOTS = words_of(
     """lot lots lotno lotnumber lotserialnumber batch batchno batchnumber serial serialnumber charge
     chargennummer bin binname binlocation lagerplatz regal shelf expirydate mhd"""
 )
-"""Headings of lot, serial number and bin columns.
+"""Headings of lots, serial numbers and bins, whose quantities are added up."""
 
-A file with such a column may list an item several times, and the quantities are added up.
-"""
 
-OTHER_COLUMNS = frozenset().union(
-    *[group for column, groups in GROUPS.items() if column != "location" for group in groups],
-    ("scale", "attributes", "discontinued"),
-)
-"""Headings of the columns that are neither a location nor named after one."""
+def is_free(name: str) -> bool:
+    """Return whether a normalized heading could be the name of a new location."""
+    is_taken = name in NO_LOCATION or any(matches(at, name) for at in GROUPS if at != "location")
+    return bool(name) and not is_taken
 
 
 def matches(column: str, heading: object, groups: int | None = None) -> bool:

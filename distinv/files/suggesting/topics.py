@@ -127,6 +127,12 @@ _OTHER = LOTS | words_of(
 )
 """Words that are harmless on their own, but not in headings such as `Test order`."""
 
+PRICE = re.compile(
+    r"(?i)price|preis|prix|preci?o|preço|prezz|prijs|pris\b|cost|kost|coût|valuation|betrag|montant"
+    r"|\b(cena|rrp|msrp|uvp|ek|vk|eur|usd|gbp|chf)\b|[€$£]"
+)
+"""Matches the heading of a price. The values of shelves, versions and dates can look the same."""
+_LOT_DETAIL = re.compile(r"receiv|eingang|expir|bestbefore|^(rack|aisle|zone|fach|id|line|pos|no)$")
 _WORD = re.compile(r"[^\W\d_]+")
 _CAMEL = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
@@ -138,6 +144,12 @@ def words_in(heading: str) -> list[str]:
 def names_lot(heading: str) -> bool:
     """Return whether a heading such as `Pallet ID` tells apart the parts of an item's stock."""
     return not (LOTS | PACKS).isdisjoint([heading_of(heading), *words_in(heading)[:1]])
+
+
+def is_lot_detail(heading: str) -> bool:
+    """Return whether the parts of one lot may differ under this heading, on the same day."""
+    is_value = topic_of(heading) == "money" and not re.search("(?i)dat[aeu]|period", heading)
+    return is_value or bool(_LOT_DETAIL.search(heading_of(heading)))
 
 
 @lru_cache(2_048)
