@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import closing
 from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -280,4 +281,6 @@ class AsyncInventory(AsyncMethods):
         )
         if at is None:
             return await self._backend.export(open_export)
-        return await exporting.export_past(self._backend, open_export, at)
+        with closing(open_export()) as export:
+            seq = await export.read_past(self._backend, at)
+            return await self._backend.run_blocking(lambda: export.write(seq))

@@ -238,14 +238,14 @@ def test_export_keeps_the_old_file_if_its_summary_cannot_be_written(
 def test_concurrent_exports_to_one_path_do_not_mix(
     shop: CheckedStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    path, write = tmp_path / "out.csv", writing._write
+    path, write = tmp_path / "out.csv", writing._cell
 
-    def interrupted(*arguments: Any) -> int:
+    def interrupted(*arguments: Any) -> Any:
         monkeypatch.undo()
         shop.export(path, what="items")
         return write(*arguments)
 
-    monkeypatch.setattr(writing, "_write", interrupted)
+    monkeypatch.setattr(writing, "_cell", interrupted)
     shop.export(path)
     assert path.read_text() == '"sku","location","on_hand"\n"A","main",10\n"B","main",5\n'
 

@@ -11,24 +11,16 @@ import json
 import os
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import closing
 from datetime import datetime
-from itertools import compress, groupby
-from operator import itemgetter
+from itertools import chain, compress, groupby
 from pathlib import Path
-from typing import Any, Literal, TypeAlias, cast
+from typing import Any
 
 from distinv.api import paging, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import InvalidRequest, StorageError, VersionMismatch
 from distinv.files.checking.barcodes import cell_of
-from distinv.files.export.writing import (
-    Numeral,
-    WrittenFormat,
-    replacing,
-    spreadsheet_rows,
-    write_rows,
-)
+from distinv.files.export.writing import Numeral, replacing, spreadsheet_rows, write_rows
 from distinv.files.parsing.cells import check_separator
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL
 from distinv.inventory.protocol.compatibility import effects_of
@@ -36,11 +28,9 @@ from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.history import SIGNALS, Kind
 from distinv.inventory.protocol.outcomes import ItemRow, ThresholdRow
 from distinv.inventory.protocol.queries import HistoryRow
-from distinv.model import ExportReport, Item, Level, LowStock, Page
+from distinv.model import ExportReport, Item, LowStock, Page
 
-ExportKind: TypeAlias = Literal["levels", "items"]
-
-COLUMNS: dict[ExportKind, tuple[str, ...]] = {
+COLUMNS: dict[str, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
 }
@@ -51,7 +41,13 @@ DETAIL_COLUMNS = ("barcode", "reorder_point")
 """Columns at the end of an export of items. A plain file has each only if an item needs it."""
 SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
 """Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
-_ITEMS = "FROM rows LEFT JOIN points USING (sku) WHERE row IS NOT NULL"
+_SCHEMA = """
+CREATE TABLE levels (sku TEXT, location TEXT, on_hand, PRIMARY KEY (sku, location)) WITHOUT ROWID;
+CREATE TABLE items (sku TEXT PRIMARY KEY, name, unit, scale, others, barcodes) WITHOUT ROWID;
+CREATE TABLE points (sku TEXT PRIMARY KEY, point) WITHOUT ROWID;
+"""
+_ITEMS = "FROM items LEFT JOIN points USING (sku) ORDER BY sku"
+_LEVELS = "FROM levels LEFT JOIN items USING (sku) WHERE on_hand <> 0 ORDER BY sku, location"
 
 
 def is_exported(headings: Sequence[str], *, is_workbook: bool) -> bool:
@@ -85,27 +81,13 @@ class ConsistentExport:
             raise InvalidRequest(
                 f"the argument 'what' must be {' or '.join(COLUMNS)}, not {what!r:.60}"
             )
-        self.what: ExportKind = "levels" if what == "levels" else "items"
-        self._path = Path(path)
+        self.what, self._path, self._format = what, Path(path), format
         if not self._path.name:
             raise InvalidRequest(f"the export path {os.fspath(path)!r} must include a file name")
-        self._format = cast(WrittenFormat, format)
         self._for_excel = for_excel or format == "xlsx"
         self._separator = separator or ","
         self._rows = sqlite3.connect("", isolation_level=None, check_same_thread=False)
-        try:
-            self._rows.execute(
-                "CREATE TABLE rows (sku TEXT, location TEXT, row, PRIMARY KEY (sku, location))"
-                " WITHOUT ROWID"
-            )
-            self._rows.execute(
-                "CREATE TABLE items (sku TEXT PRIMARY KEY, name TEXT, unit TEXT, scale INTEGER)"
-                " WITHOUT ROWID"
-            )
-            self._rows.execute("CREATE TABLE points (sku TEXT PRIMARY KEY, point) WITHOUT ROWID")
-        except BaseException:
-            self._rows.close()
-            raise
+        self._rows.executescript(_SCHEMA)
 
     def close(self) -> None:
         self._rows.close()
@@ -119,12 +101,12 @@ class ConsistentExport:
                 add(page)
                 seqs.append(page.as_of)
 
-        if self.needs_items:
-            await store(paging.pages(backend, query_builders.list_items), self.describe)
+        if self.what == "items" or self._for_excel:
+            await store(paging.pages(backend, query_builders.list_items), self._put_items)
         if self.what == "items":
-            await store(reorder_point_pages(backend), self._add_reorder_points)
-        listing = query_builders.list_levels if self.what == "levels" else query_builders.list_items
-        await store(paging.pages(backend, listing), self.add)
+            await store(reorder_point_pages(backend), self._put_points)
+        else:
+            await store(paging.pages(backend, query_builders.list_levels), self._put_levels)
         position = seqs[0], 0
         while position[0] < seqs[-1]:
             history = await backend.query(query_builders.history(position, paging.PAGE_ROWS))
@@ -132,76 +114,62 @@ class ConsistentExport:
             position = history.end
         return seqs[-1]
 
-    def add(self, page: Iterable[Level | Item]) -> None:
-        """Add one page of levels or items."""
-        self._put(
-            [
-                (each.sku, each.location, each.on_hand)
-                if isinstance(each, Level)
-                else (each.sku, "", _text_of(each))
-                for each in page
-            ]
-        )
-
-    def _add_reorder_points(self, page: Page[LowStock]) -> None:
-        self._put_points([(each.sku, each.reorder_point) for each in page])
-
-    def _put_points(self, points: Iterable[tuple[str, int | None]]) -> None:
-        self._rows.executemany("REPLACE INTO points VALUES (?, ?)", points)
+    async def read_past(self, backend: Backend, at: int | datetime) -> int:
+        """Add the levels at a seq or time. All pages show that moment, so nothing is replayed."""
+        if self.what != "levels":
+            raise InvalidRequest("only levels can be exported at an earlier seq or time, not items")
+        after = None
+        while True:
+            query = query_builders.past_stock(at, after, with_items=self._for_excel)
+            page, items = await backend.query(query)
+            self._put_items(items)
+            self._put_levels(page)
+            if (after := page.next) is None:
+                return page.as_of
 
     def _replay(self, history: Iterable[HistoryRow]) -> None:
         """Replay, in order, the changes made since the first page was read."""
-        for entry in history:
-            for effect in effects_of(entry):
-                if effect.item is not None and self.needs_items:
-                    self.describe([effect.item])
-                if self.what == "levels":
-                    self._put([(line.sku, line.location, line.on_hand) for line in effect.lines])
-                elif effect.item is not None:
-                    deleted = effect.kind == Kind.DELETE_ITEM
-                    self._put([(effect.item.sku, "", None if deleted else _text_of(effect.item))])
-                    self._put_points([(effect.item.sku, None)] if deleted else [])
-                if isinstance(at := effect.subject, ThresholdRow) and effect.kind not in SIGNALS:
-                    self._put_points([(at.sku, None if at.reorder_point < 0 else at.reorder_point)])
+        for effect in chain.from_iterable(map(effects_of, history)):
+            self._put_levels(effect.lines)
+            if effect.item is not None and effect.kind == Kind.DELETE_ITEM:
+                self.exclude(effect.item.sku)
+            elif effect.item is not None:
+                self._put_items([effect.item])
+            if isinstance(effect.subject, ThresholdRow) and effect.kind not in SIGNALS:
+                self._put_points([effect.subject])
 
     def exclude(self, sku: str) -> None:
-        self._rows.execute("DELETE FROM rows WHERE sku = ?", (sku,))
+        for table in ("levels", "items", "points"):
+            self._rows.execute(f"DELETE FROM {table} WHERE sku = ?", (sku,))
 
-    def _put(self, rows: Iterable[tuple[str, str, int | str | None]]) -> None:
-        """Store rows.
+    def _put_levels(self, levels: Iterable[Any]) -> None:
+        rows = [(each.sku, each.location, each.on_hand) for each in levels]
+        self._rows.executemany("REPLACE INTO levels VALUES (?, ?, ?)", rows)
 
-        A value is an on-hand quantity, an item as JSON, or None for a deleted item.
-        """
-        self._rows.executemany("REPLACE INTO rows VALUES (?, ?, ?)", rows)
+    def _put_items(self, items: Iterable[ItemRow | Item]) -> None:
+        for item in items:
+            others = json.dumps([dict(item.attributes) or None, item.discontinued or None])
+            row = item.sku, item.name, item.unit, item.scale, others, json.dumps(item.barcodes)
+            self._rows.execute("REPLACE INTO items VALUES (?, ?, ?, ?, ?, ?)", row)
 
-    @property
-    def needs_items(self) -> bool:
-        return self._for_excel and self.what == "levels"
-
-    def describe(self, items: Iterable[ItemRow | Item]) -> None:
-        """Store the names, units and scales of items."""
-        rows = [(item.sku, item.name, item.unit, item.scale) for item in items]
-        self._rows.executemany("REPLACE INTO items VALUES (?, ?, ?, ?)", rows)
+    def _put_points(self, points: Iterable[LowStock | ThresholdRow]) -> None:
+        rows = [(each.sku, each.reorder_point) for each in points]  # The history has -1 for none.
+        self._rows.executemany("REPLACE INTO points VALUES (?, nullif(max(?, -1), -1))", rows)
 
     def write(self, seq: int) -> ExportReport:
         """Write the export, and a JSON summary next to it with the seq and the digest.
 
         Raises StorageError if writing fails, or InvalidRequest if the format cannot hold the data.
         """
-        columns = SPREADSHEET_COLUMNS if self.needs_items else COLUMNS[self.what]
-        rows = self._described() if self.needs_items else self._sorted()
-        if self.what == "items":
-            details = DETAIL_COLUMNS if self._for_excel else self._used_details()
-            columns, rows = (*columns, *details), self._items(details)
+        rows = self._items() if self.what == "items" else self._levels()
+        columns = next(rows)
         if self._for_excel:
             rows = spreadsheet_rows(columns, rows, is_csv=self._format == "csv")
         summary_path = self._path.with_name(f"{self._path.name}.json")
         try:
             with replacing(summary_path) as summary, replacing(self._path) as part:
                 count = write_rows(
-                    *(part, self._format, columns, rows),
-                    separator=self._separator,
-                    bom=self._for_excel,
+                    part, self._format, columns, rows, self._separator, bom=self._for_excel
                 )
                 digest = digest_of(self._stock()) if self.what == "levels" else ""
                 metadata = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
@@ -214,31 +182,27 @@ class ConsistentExport:
             ) from None
         return ExportReport(os.fspath(self._path), count, seq, digest)
 
-    def _sorted(self) -> Iterator[Sequence[Any]]:
-        yield from self._rows.execute(
-            "SELECT sku, location, row FROM rows WHERE row <> 0 ORDER BY sku, location"
-        )
-
-    def _items(self, details: Sequence[str]) -> Iterator[Sequence[Any]]:
-        for sku, row, point in self._rows.execute(f"SELECT sku, row, point {_ITEMS} ORDER BY sku"):
-            name, unit, scale, *fields, barcodes = json.loads(row)
-            values = {
-                "barcode": (barcodes or None) if self._format == "jsonl" else cell_of(barcodes),
-                "reorder_point": None if point is None else self._in_units(point, scale),
-            }
-            yield sku, name, unit, scale, *fields, *[values[each] for each in details]
-
-    def _used_details(self) -> list[str]:
-        used = self._rows.execute(f"SELECT max(row NOT LIKE '%[]]'), count(point) {_ITEMS}")
-        return list(compress(DETAIL_COLUMNS, used.fetchone()))
-
-    def _described(self) -> Iterator[Sequence[Any]]:
-        rows = self._rows.execute(
-            "SELECT sku, name, location, row, unit, scale FROM rows LEFT JOIN items USING (sku)"
-            " WHERE row <> 0 ORDER BY sku, location"
-        )
+    def _levels(self) -> Iterator[Sequence[Any]]:
+        """Yield the headings, and then the rows."""
+        if not self._for_excel:
+            yield COLUMNS["levels"]
+            yield from self._rows.execute(f"SELECT sku, location, on_hand {_LEVELS}")
+            return
+        yield SPREADSHEET_COLUMNS
+        rows = self._rows.execute(f"SELECT sku, name, location, on_hand, unit, scale {_LEVELS}")
         for sku, name, location, on_hand, unit, scale in rows:
             yield sku, name, location, self._in_units(on_hand, scale), unit
+
+    def _items(self) -> Iterator[Sequence[Any]]:
+        """Yield the headings, and then the rows."""
+        counts = self._rows.execute(f"SELECT sum(barcodes <> '[]'), count(point) {_ITEMS}")
+        used = [count or self._for_excel for count in counts.fetchone()]
+        yield *COLUMNS["items"], *compress(DETAIL_COLUMNS, used)
+        for *names, scale, others, barcodes, point in self._rows.execute(f"SELECT * {_ITEMS}"):
+            codes = json.loads(barcodes)
+            barcode = (codes or None) if self._format == "jsonl" else cell_of(codes)
+            details = barcode, None if point is None else self._in_units(point, scale)
+            yield *names, scale, *json.loads(others), *compress(details, used)
 
     def _in_units(self, on_hand: int, scale: int) -> int | float | str:
         """Format a quantity in the item's unit, as `1.25`, or `1,25` if the separator is `;`."""
@@ -254,8 +218,9 @@ class ConsistentExport:
         return Numeral(f"{whole}{mark}{decimals}") if decimals else whole
 
     def _stock(self) -> Iterator[tuple[str, int]]:
-        for sku, group in groupby(self._sorted(), itemgetter(0)):
-            yield sku, sum(on_hand for *_, on_hand in group)
+        levels = self._rows.execute(f"SELECT sku, on_hand {_LEVELS}")
+        for sku, group in groupby(levels, lambda level: level[0]):
+            yield sku, sum(on_hand for _, on_hand in group)
 
 
 async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[LowStock]]:
@@ -267,30 +232,3 @@ async def reorder_point_pages(backend: Backend) -> AsyncIterator[Page[LowStock]]
     except (InvalidRequest, VersionMismatch):
         if page is not None:
             raise
-
-
-async def export_past(
-    backend: Backend, open_export: Callable[[], ConsistentExport], at: int | datetime
-) -> ExportReport:
-    """Export the levels at a seq or time. All pages show that moment, so nothing is replayed."""
-    with closing(open_export()) as export:
-        if export.what != "levels":
-            raise InvalidRequest("only levels can be exported at an earlier seq or time, not items")
-        after = None
-        while True:
-            query = query_builders.past_stock(at, after, with_items=export.needs_items)
-            page, items = await backend.query(query)
-            export.describe(items)
-            export.add(page)
-            if (after := page.next) is None:
-                break
-        return await backend.run_blocking(lambda: export.write(page.as_of))
-
-
-def _text_of(item: Item | ItemRow) -> str:
-    """Encode all of an item's fields except the SKU as JSON.
-
-    Unset attributes and flags become null.
-    """
-    unset = dict(item.attributes) or None, item.discontinued or None
-    return json.dumps([item.name, item.unit, item.scale, *unset, item.barcodes])

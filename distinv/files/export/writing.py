@@ -10,14 +10,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from secrets import token_hex
-from typing import Any, Literal, TextIO, TypeAlias
+from typing import Any
 
 from distinv._util.durable import sync_descriptor
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.workbook_loader import EXACT_IN_A_CELL, EXPORTED_AT
 from distinv.files.words import MONTHS, NO, YES
-
-WrittenFormat: TypeAlias = Literal["csv", "jsonl", "xlsx"]
 
 _SHEET_ROWS_MAX = 1_048_575
 _CELL_CHARS_MAX = 32_767
@@ -36,10 +34,6 @@ _WORD = re.compile(r"[^\W\d_]+")
 
 class Numeral(str):
     """A string that is written to a spreadsheet as a number rather than as text."""
-
-    @property
-    def is_exact(self) -> bool:
-        return int(re.sub("[.,]", "", self)) < EXACT_IN_A_CELL
 
 
 def as_text(text: str) -> str:
@@ -80,11 +74,11 @@ def replacing(path: Path) -> Iterator[Path]:
 
 def write_rows(
     path: Path,
-    format: WrittenFormat,
+    format: str,
     columns: Sequence[str],
     rows: Iterable[Sequence[Any]],
-    *,
     separator: str = ",",
+    *,
     bom: bool = False,
 ) -> int:
     """Write the rows and return their number. The same rows always produce the same bytes.
@@ -95,10 +89,21 @@ def write_rows(
     """
     if format == "xlsx":
         return _write_workbook(path, columns, rows)
-    encoding = "utf-8-sig" if bom else "utf-8"
+    count, encoding = 0, "utf-8-sig" if bom else "utf-8"
     # Only rejected JSON lines can contain lone surrogates. Stored text never does.
     with path.open("w", encoding=encoding, errors="backslashreplace", newline="") as file:
-        return _write(file, format, columns, rows, separator)
+        # All text is quoted, because some readers would end a row at a bare carriage return.
+        table = csv.writer(file, "unix", delimiter=separator, quoting=csv.QUOTE_NONNUMERIC)
+        if format == "csv":
+            table.writerow(columns)
+        for row in rows:
+            count += 1
+            if format == "csv":
+                table.writerow(map(_cell, row))
+            else:
+                named = {name: cell for name, cell in zip(columns, row) if cell not in (None, "")}
+                file.write(json.dumps(named, ensure_ascii=False) + "\n")
+    return count
 
 
 def spreadsheet_rows(
@@ -124,8 +129,8 @@ def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
         return json.dumps(value, sort_keys=True, ensure_ascii=False)
     if isinstance(value, int) and value >= EXACT_IN_A_CELL:
         value = str(value)
-    if isinstance(value, Numeral):
-        return as_text(value) if is_csv and not value.is_exact else value
+    if isinstance(value, Numeral) and int(re.sub("[.,]", "", value)) < EXACT_IN_A_CELL:
+        return value
     return as_text(value) if is_csv and isinstance(value, str) else value
 
 
@@ -140,28 +145,6 @@ def _cell_problem(text: str, *, is_csv: bool) -> str:
 def _is_xml(text: str) -> bool:
     """Return whether `write_string` would mistake the text for rich-text XML."""
     return text.startswith("<r>") and text.endswith("</r>")
-
-
-def _write(
-    file: TextIO,
-    format: WrittenFormat,
-    columns: Sequence[str],
-    rows: Iterable[Sequence[Any]],
-    separator: str,
-) -> int:
-    count = 0
-    # All text is quoted, because some readers would end a row at a bare carriage return.
-    table = csv.writer(file, delimiter=separator, lineterminator="\n", quoting=csv.QUOTE_NONNUMERIC)
-    if format == "csv":
-        table.writerow(columns)
-    for row in rows:
-        count += 1
-        if format == "csv":
-            table.writerow([_cell(value) for value in row])
-        else:
-            named = {name: value for name, value in zip(columns, row) if value not in (None, "")}
-            file.write(json.dumps(named, ensure_ascii=False) + "\n")
-    return count
 
 
 def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]]) -> int:
