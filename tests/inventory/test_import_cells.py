@@ -246,7 +246,7 @@ def test_json_that_is_cut_off_anywhere_is_rejected(tmp_path: Path, text: str) ->
     for length in {*range(1, len(text))} - (whole_lines if text.startswith('{"sku') else set()):
         path.write_text(text[:length])
         with pytest.raises(InvalidRequest, match="cut off"):
-            list(json_cells.json_rows(path, "utf-8", lambda key: key)(0, 0))
+            list(json_cells.json_rows(path, "utf-8", lambda key: key, {})(0, 0))
 
 
 # --- encodings --------------------------------------------------------------------------------
@@ -297,7 +297,7 @@ def test_one_western_word_is_enough(tmp_path: Path, name: str) -> None:
 @pytest.mark.parametrize(("encoding", "name"), NAMES.items(), ids=NAMES)
 def test_unknown_encoding_is_offered_by_name(tmp_path: Path, encoding: str, name: str) -> None:
     with pytest.raises(AnswerNeeded, match=f"encoding='{encoding}'") as raised:
-        name_in(tmp_path, name, encoding)
+        name_in(tmp_path, name, encoding, guess=False)
     (right,) = [at for at in raised.value.questions[0].answers if encoding in at.options.values()]
     assert max(name.split(), key=len) in right.label
     assert name_in(tmp_path, name, encoding, **right.options) == name

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
+from struct import pack
 
 import openpyxl
 import pytest
 
 from distinv import AnswerNeeded, InventoryStore, Layout
+from distinv.testing.fuzzing.workbooks import packed
 
 
 @pytest.fixture
@@ -102,7 +105,7 @@ def test_central_european_text_is_asked_about_without_chardet(
 def test_chardet_suggests_the_encoding(shop: InventoryStore, path: Path) -> None:
     path.write_text("sku,name\nPEN,Cană albă şi farfurie adâncă\n", "cp1250")
     with pytest.raises(AnswerNeeded) as caught:
-        shop.import_file(path, kind="items")
+        shop.import_file(path, kind="items", guess=False)
     assert caught.value.questions[0].answers[0].options == {"encoding": "cp1250"}
 
 
@@ -112,3 +115,118 @@ def test_workbook_time_just_after_midnight(shop: InventoryStore, tmp_path: Path)
     book.worksheets[0].append(["PEN", 1, datetime(2025, 3, 1, 0, 0, 5)])
     book.save(tmp_path / "a.xlsx")
     assert shop.import_file(tmp_path / "a.xlsx", kind="receive").applied == 1
+
+
+RUSSIAN = "Синяя кружка для чая и большая белая тарелка из прочного стекла"
+
+
+@pytest.mark.parametrize("encoding", ["cp1251", "koi8_r"])
+def test_guess_of_chardet_is_reported(shop: InventoryStore, path: Path, encoding: str) -> None:
+    path.write_text(f"sku,name\nPEN,{RUSSIAN}\n", encoding)
+    assert f"read as {encoding}; check" in shop.import_file(path, kind="items").notes[0]
+    assert shop.get_item("PEN").name == RUSSIAN
+
+
+def test_encoding_of_a_mixed_file_is_not_guessed(shop: InventoryStore, path: Path) -> None:
+    path.write_bytes("sku,name\nЧАЙ,\n".encode() + f"PEN,{RUSSIAN}\n".encode("cp1251"))
+    with pytest.raises(AnswerNeeded, match="encoding"):
+        shop.import_file(path, kind="items")
+
+
+@pytest.mark.parametrize("line", ["Cană,main", "PEN,Győr"])
+def test_misread_name_gets_no_stock(
+    shop: InventoryStore, path: Path, line: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(sys.modules, "chardet", None)
+    shop.put_item("Cană")
+    shop.put_location("Győr")
+    path.write_text(f"sku,location,on_hand\n{line},3\n", "cp1250")
+    assert "did you mean" in shop.import_file(path, kind="set").errors[0].message
+    assert [level.on_hand for level in shop.iter_levels()] == [9]
+
+
+def excel_95(*rows: list[str]) -> bytes:
+    """Return a workbook in cp1251 that does not state its code page."""
+
+    def record(kind: int, data: bytes = b"") -> bytes:
+        return pack("<HH", kind, len(data)) + data
+
+    stream = record(0x809, pack("<HH4x", 0x500, 5)) + record(0x85, pack("<IHB", 28, 0, 1) + b"S")
+    stream += record(0x0A) + record(0x809, pack("<HH4x", 0x500, 16))
+    for row, cells in enumerate(rows):
+        for column, text in enumerate(cells):
+            stream += record(0x204, pack("<4H", row, column, 0, len(text)) + text.encode("cp1251"))
+    return packed({"Workbook": stream + record(0x0A)})
+
+
+def test_encoding_applies_to_excel_95(shop: InventoryStore, path: Path) -> None:
+    path.write_bytes(excel_95(["sku", "on_hand"], ["Ђ-1", "3"]))
+    with pytest.raises(AnswerNeeded, match="not in the encoding"):
+        shop.import_file(path, kind="set", encoding="utf-8")
+    layout = shop.import_file(path, kind="set", encoding="cp1251", dry_run=True).layout
+    shop.import_file(path, kind="set", layout=layout)
+    assert shop.available("Ђ-1") == 3
+
+
+def test_guessed_encoding_of_excel_95_is_reported(shop: InventoryStore, path: Path) -> None:
+    path.write_bytes(excel_95(["sku", "name"], ["PEN", RUSSIAN]))
+    assert "read as cp1251" in shop.import_file(path, kind="items").notes[0]
+
+
+@pytest.mark.parametrize(
+    ("renamed", "key"), [({"depot": "north"}, "depot"), ({"to": {"id": "north"}}, "to.id")]
+)
+def test_renamed_key_around_a_json_list_is_asked_about(
+    shop: InventoryStore, path: Path, renamed: dict[str, object], key: str
+) -> None:
+    shop.put_location("north")
+    rest = {"version": 1, "lines": [{"sku": "PEN", "quantity": 2}]}
+    path.write_text(json.dumps({"warehouse": "north", **rest}))
+    layout = shop.import_file(path, kind="receive", dry_run=True).layout
+    shop.import_file(path, kind="receive", layout=layout)
+    path.write_text(json.dumps(renamed | rest))
+    with pytest.raises(AnswerNeeded, match=key):
+        shop.import_file(path, kind="receive", layout=layout)
+    shop.import_file(path, kind="receive", layout=layout, columns={key: "location"})
+    assert shop.level("PEN", location="north").on_hand == 4
+
+
+def test_orders_that_amazon_fulfills_are_sold_on_request(shop: InventoryStore, path: Path) -> None:
+    lines = "1,PEN,1,Merchant\n2,PEN,2,Amazon\n3,PEN,4,AFN\n"
+    path.write_text(f"amazon-order-id,sku,quantity,fulfillment-channel\n{lines}")
+    assert (shop.import_file(path, kind="orders").without_effect, shop.available("PEN")) == (2, 8)
+    shop.import_file(path, kind="orders", columns={"fulfillment-channel": ""}, import_id="all")
+    assert shop.available("PEN") == 2
+
+
+PRODUCTS = "Internal Reference,Quantity On Hand,Forecasted Quantity"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "seller-sku,asin1,quantity,fulfillment-channel\nPEN,B1,0,AMAZON_EU\nINK,B2,3,DEFAULT",
+        f"{PRODUCTS},Product Type\nPEN,0.0,0,Consumable\nINK,3,3,Storable Product",
+        f"{PRODUCTS},Track Inventory\nPEN,0.0,0,\nINK,3,3,True",
+        "Item,SKU,Inventory Tracking,Current Stock\nProduct,PEN,variant,3\nVariant,INK,,3",
+    ],
+)
+def test_row_without_own_stock_is_skipped(shop: InventoryStore, path: Path, text: str) -> None:
+    path.write_text(text)
+    shop.import_file(path, kind="set")
+    assert (shop.available("PEN"), shop.available("INK")) == (9, 3)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Transaction ID,SKU,Qty,Date,Price Point Name,Event Type\n1,PEN,1,{},Regular,Payment",
+        "Name,Lineitem sku,Lineitem quantity,Created at\n#1,PEN,1,{} 10:00:00 +0100",
+        "SalesOrder Number,SKU,QuantityOrdered,Order Date\n1,PEN,1,{}",
+    ],
+)
+def test_number_of_another_day_is_no_repeat(shop: InventoryStore, path: Path, text: str) -> None:
+    path.write_text(text.format("2025-03-01"))
+    shop.import_file(path, kind="orders")
+    path.write_text(text.format("2025-03-02"))
+    assert "reference_prefix" in shop.import_file(path, kind="orders").errors[0].message

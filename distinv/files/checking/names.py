@@ -11,6 +11,7 @@ from distinv.api.backend import Backend
 from distinv.credentials import Claims
 from distinv.errors import ItemDiscontinued, PermissionDenied, UnknownItem, UnknownLocation
 from distinv.files.checking.barcodes import CodeLookup
+from distinv.files.parsing.encodings import misreadings
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import clean, describe_damage, folded, is_blank, is_total
 from distinv.files.reading.table import Table
@@ -54,7 +55,8 @@ class Names:
         self._similar: dict[str, str | None] = {}
         """Maps each new SKU (normalized) to a similar existing SKU, or to None."""
         known = {at.name for at in existing}
-        self._folded_locations = {folded(at.name): at.name for at in existing}
+        misread = {folded(each): at.name for at in existing for each in misreadings(at.name)}
+        self._folded_locations = misread | {folded(at.name): at.name for at in existing}
         self.unsellable = frozenset(at.name for at in existing if not at.sellable)
         self.locations = [name for name in named if name]
         self.new_locations = [name for name in self.locations if name not in known]
@@ -91,6 +93,8 @@ class Names:
                 self._others.add(item.sku)
             if (key := folded(item.sku)) in self._similar:
                 self._similar[key] = item.sku
+            for code in filter(self.is_new, misreadings(item.sku)):
+                self._similar[folded(code)] = item.sku
 
     def existing_skus(self) -> dict[str, str]:
         """Return the SKU that each new code stands for, if any.

@@ -76,7 +76,7 @@ class _Lines:
 
     def __init__(self, file: TextIO) -> None:
         self._file = file
-        self._pushed_back: deque[str] = deque()
+        self._unread: deque[str] = deque()
         self.taken: list[str] = []
         """The lines read since the caller last cleared this list."""
         self._taken_chars = 0
@@ -87,9 +87,7 @@ class _Lines:
         return self
 
     def __next__(self) -> str:
-        text = (
-            self._pushed_back.popleft() if self._pushed_back else self._file.readline(ROW_CHARS + 1)
-        )
+        text = self._unread.popleft() if self._unread else self._file.readline(ROW_CHARS + 1)
         if not text:
             raise StopIteration
         if len(text) > ROW_CHARS:
@@ -98,14 +96,14 @@ class _Lines:
         # Each stray quotation mark causes lines to be read again, which must not take too long.
         is_wary = len(self.taken) >= CELL_LINES and self._reread_chars > 2 * ROW_CHARS
         if is_wary or self._taken_chars > ROW_CHARS:
-            self._pushed_back.appendleft(text)
+            self._unread.appendleft(text)
             raise csv.Error
         self.taken.append(text)
         self.number += 1
         return text
 
     def push_back(self, lines: Sequence[str]) -> None:
-        self._pushed_back.extendleft(reversed(lines))
+        self._unread.extendleft(reversed(lines))
         self.number -= len(lines)
         self._reread_chars += sum(map(len, lines))
 

@@ -7,11 +7,9 @@ import hashlib
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from io import BytesIO, TextIOWrapper
-from itertools import islice
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 
 from attrs import frozen
 
@@ -58,10 +56,11 @@ _CANDIDATES = {
     "cp852": "Central European DOS",
     "cp866": "Cyrillic DOS",
     "euc_jp": "Japanese Unix",
+    "iso8859_2": "Central European Unix",
+    "koi8_r": "Cyrillic Unix",
 }
-"""The encodings that are offered if none can be detected, with the most common first."""
+"""The encodings that are guessed or offered, with the most common first."""
 _CHARDET_NAMES = {"big5hkscs": "cp950", "euc_jis_2004": "euc_jp"}
-_SAMPLE_BYTES = 1 << 16
 
 _WORD = re.compile(r"(?<![^\s;,|\"])[^\s;,|\"]*[^\x00-\x7f][^\s;,|\"]*")
 """Matches a word that contains a non-ASCII character.
@@ -109,17 +108,12 @@ class Content:
     """Message that tells the user which encoding was guessed, if any."""
 
 
-def inspect_file(path: Path, purpose: str, encoding: str | None) -> Content:
+def inspect_file(path: Path, purpose: str, encoding: str | None, *, guess: bool = True) -> Content:
     """Compute the digest of a file and detect its encoding.
 
     Raises InvalidRequest if the file is unreadable or its encoding cannot be determined.
     """
-    if encoding is not None:
-        encoding = _codec_name(encoding)
-    digest = hashlib.sha256()
-    decoder = codecs.getincrementaldecoder("utf-8")()
-    sample: bytes | None = None
-    """A sample of the file that starts at the first line that is not valid UTF-8."""
+    given, note = None if encoding is None else _codec_name(encoding), ""
     try:
         with path.open("rb") as file:
             if not file.seekable():
@@ -127,30 +121,22 @@ def inspect_file(path: Path, purpose: str, encoding: str | None) -> Content:
                     f"{str(path)!r} can be read only once, but an import must read it several "
                     "times; save it to a regular file first"
                 )
-            start = chunk = file.read(_CHUNK_BYTES)
-            while chunk:
-                digest.update(chunk)
-                if sample is None:
-                    try:
-                        decoder.decode(chunk)
-                    except UnicodeDecodeError as error:
-                        sample = chunk[chunk.rfind(b"\n", 0, error.start) + 1 :]
-                chunk = file.read(_CHUNK_BYTES)
-            if sample is None:
-                try:
-                    decoder.decode(b"", final=True)
-                except UnicodeDecodeError:
-                    sample = start[start.rfind(b"\n") + 1 :]
-    except OSError as error:
-        raise InvalidRequest(f"cannot read {str(path)!r}: {error.strerror}") from None
-    except ValueError as error:  # The name contains a NUL or a lone surrogate.
-        raise InvalidRequest(f"cannot read {str(path)!r}: {error}") from None
-    digest.update(purpose.encode())
-    encoding, note = _encoding_of(start, sample, encoding)
-    if encoding in _SUPERSETS and _bad_line(path, encoding):
-        encoding = _SUPERSETS[encoding]
-    text = start[:4096].decode(encoding, "replace") if encoding else ""
-    return Content(encoding, digest.hexdigest(), text, note)
+            start = file.read(_CHUNK_BYTES)
+            digest = hashlib.file_digest(file, lambda: hashlib.sha256(start))
+        digest.update(purpose.encode())
+        if start.startswith(_SPREADSHEETS):
+            return Content("", digest.hexdigest())
+        encoding = _evident_encoding(start[:4096], given)
+        if encoding in _SUPERSETS and _first_error(path, encoding):
+            encoding = _SUPERSETS[encoding]
+        invalid = None if encoding else _first_error(path, "utf-8")
+    except (OSError, ValueError) as error:  # The name may contain a NUL or a lone surrogate.
+        cause = getattr(error, "strerror", error)
+        raise InvalidRequest(f"cannot read {str(path)!r}: {cause}") from None
+    if invalid:
+        encoding, note = legacy_encoding(invalid[1], None, start=start, guess=guess)
+    encoding = encoding or "utf-8"
+    return Content(encoding, digest.hexdigest(), start[:4096].decode(encoding, "replace"), note)
 
 
 def _codec_name(encoding: str) -> str:
@@ -173,67 +159,76 @@ def open_text(path: Path, encoding: str, newline: str | None = None) -> Iterator
             with path.open(encoding=encoding, newline=newline) as file:
                 yield file
         except UnicodeError:
-            line = _bad_line(path, encoding) or 1
-            with path.open("rb") as raw:
-                sample = b"".join(
-                    islice(iter(partial(raw.readline, _SAMPLE_BYTES), b""), line - 1, line + 20)
-                )
+            line, sample = _first_error(path, encoding) or (1, b"")
             cause = f"the file is not in the encoding {encoding!r}: line {line} cannot be decoded"
-            raise _which_encoding(cause, sample, besides=encoding) from None
+            raise _which_encoding(cause, sample) from None
     except OSError as error:
         raise InvalidRequest(f"cannot read {str(path)!r}: {error.strerror}") from None
 
 
-def _bad_line(path: Path, encoding: str) -> int:
-    """Return the number of the first line that cannot be decoded, or 0."""
-    line = 1
-    with suppress(UnicodeError, OSError), path.open(encoding=encoding, errors="replace") as file:
-        while text := file.read(_CHUNK_BYTES):
-            before, bad, _ = text.partition("\ufffd")
-            line += before.count("\n")
-            if bad:
-                return line
-    return 0
+def _first_error(path: Path, encoding: str) -> tuple[int, bytes] | None:
+    """Return the number of the first undecodable line, and a sample that starts with that line."""
+    decoder, line = codecs.getincrementaldecoder(encoding)(), 1
+    with path.open("rb") as file:
+        while chunk := file.read(_CHUNK_BYTES) + file.readline(_CHUNK_BYTES):
+            try:
+                line += decoder.decode(chunk, final=not file.peek(1)).count("\n")
+            except UnicodeError as error:
+                valid = chunk[: getattr(error, "start", 0)]
+                return line + valid.count(b"\n"), chunk[valid.rfind(b"\n") + 1 :]
+    return None
 
 
-def _encoding_of(start: bytes, sample: bytes | None, given: str | None) -> tuple[str, str]:
-    """Return the encoding, and a note if it was guessed. A byte-order mark overrides `given`."""
-    if start.startswith(_SPREADSHEETS):
-        return "", ""
+def _evident_encoding(start: bytes, given: str | None) -> str | None:
+    """Return the encoding that the first bytes reveal, or else the given one."""
     for bom, name in _BOMS:
         if start.startswith(bom):
-            return name, ""
-    zeros = start[0:4096:2].count(0), start[1:4096:2].count(0)
+            return name
+    zeros = start[0::2].count(0), start[1::2].count(0)
     # In UTF-16, ASCII characters have a zero byte.
-    if given in (None, "utf-16") and max(zeros) > len(start[:4096]) // 20:
-        return ("utf-16-be" if zeros[0] > zeros[1] else "utf-16-le"), ""
-    if given is not None or sample is None:
-        return given or "utf-8", ""
-    if _KANA.search(text := _decoded(sample, "cp932")):
-        return "cp932", _guessed("Japanese (cp932)", text)
+    if given in (None, "utf-16") and max(zeros) > len(start) // 20:
+        return "utf-16-be" if zeros[0] > zeros[1] else "utf-16-le"
+    return given
+
+
+def legacy_encoding(
+    sample: bytes, given: str | None, *, start: bytes = b"", guess: bool = True
+) -> tuple[str, str]:
+    """Return the encoding of a sample, and a note if it was guessed. Raises AnswerNeeded."""
+    if given:
+        if not _decoded(sample, encoding := _codec_name(given)):
+            raise _which_encoding(f"the file is not in the encoding {encoding!r}", sample)
+        return encoding, ""
+    if not guess or not (encoding := _guess(sample, start + sample)):
+        cause = "the file is not valid UTF-8, and its encoding cannot be detected"
+        raise _which_encoding(cause, sample)
+    word = _example(_decoded(sample, encoding))
+    name = "Windows-1252" if encoding == "cp1252" else encoding
+    return encoding, f"read as {name}; check that this word was decoded correctly: {word}"
+
+
+def _guess(sample: bytes, context: bytes) -> str:
+    """Return the likely encoding of a sample, or "". `context` is more of the same file."""
+    scores = _scores(sample)
+    best, second, *_ = *scores.values(), 0, 0
+    has_utf8 = any(_decoded(line, "utf-8") for line in context.splitlines() if not line.isascii())
+    # A word or two give scores near zero, whose order means little.
+    if best > 0.1 + second and not has_utf8:
+        return next(iter(scores))
+    # These two encodings are recognized without chardet, and in a single word.
+    if _KANA.search(_decoded(sample, "cp932")):
+        return "cp932"
     words = _WORD.findall(text := _decoded(sample, "cp1252"))
-    is_western = _WESTERN.search(text) and not any(map(_NOT_WESTERN.search, words))
-    if is_western and not _EASTERN.search(text) and not _UTF8.search(start + sample):
-        scores = _scores(sample)
-        rivals = [at for at in ("cp1250", "cp1254", "cp1257") if _decoded(sample, at) != text]
-        # A word or two give scores near zero, whose order means little.
-        if all(scores.get(at, 0) < 0.03 + 2 * scores.get("cp1252", 0) for at in rivals):
-            return "cp1252", _guessed("Windows-1252", text)
-    raise _which_encoding(
-        "the file is not valid UTF-8, and its encoding cannot be detected", sample
-    )
+    is_odd = any(map(_NOT_WESTERN.search, words)) or _EASTERN.search(text) or _UTF8.search(context)
+    rival = max(scores.get(at, 0) for at in ("cp1250", "cp1254", "cp1257"))
+    is_beaten = rival > 0.03 + 2 * scores.get("cp1252", 0)
+    return "cp1252" if _WESTERN.search(text) and not is_odd and not is_beaten else ""
 
 
-def legacy_encoding(text: bytes, given: str | None) -> str:
-    """Return the encoding of text that is not Unicode. Raises AnswerNeeded if it is unclear."""
-    encoding = _codec_name(given) if given else _encoding_of(b"", text, None)[0]
-    if not _decoded(text, encoding):
-        raise _which_encoding(f"the file is not in the encoding {encoding!r}", text)
-    return encoding
-
-
-def _guessed(name: str, text: str) -> str:
-    return f"read as {name}; check that this word was decoded correctly: {_example(text)}"
+def misreadings(name: str) -> list[str]:
+    """Return what a name becomes if its code page is mistaken for Windows-1252."""
+    encoded = [] if name.isascii() else [name.encode(each, "replace") for each in _CANDIDATES]
+    return [data.decode("cp1252", "replace") for data in encoded if not data.isascii()]
 
 
 def _example(text: str) -> str:
@@ -243,39 +238,42 @@ def _example(text: str) -> str:
 
 
 def _decoded(sample: bytes, encoding: str) -> str:
-    """Decode a sample that may end within a character. Return "" if it is invalid."""
+    """Decode a sample, or return "" if it is invalid."""
     try:
-        return codecs.getincrementaldecoder(encoding)().decode(sample)
+        # A sample of full length may end within a character.
+        return codecs.getincrementaldecoder(encoding)().decode(sample, len(sample) < _CHUNK_BYTES)
     except UnicodeError:
         return ""
 
 
 def _scores(sample: bytes) -> dict[str, float]:
-    """Return chardet's confidence in each encoding, if it is installed."""
-    words = b" ".join([at for at in re.split(rb'[\n\t;,"]', sample) if not at.isascii()])
-    if not words:
-        return {}
+    """Return one encoding for each reading of a sample, ordered by chardet's confidence or 0."""
+    cells = b" ".join([at for at in re.split(rb'[\n\t;,"]', sample) if not at.isascii()])
+    found: dict[str, float] = {}
     with suppress(ImportError, TypeError):  # Older versions lack these options.
         from chardet import detect_all
 
-        found = detect_all(words, True, compat_names=False, include_encodings=_CANDIDATES)
-        scores = {str(at["encoding"]).replace("-", "_"): at["confidence"] for at in found}
-        return {_CHARDET_NAMES.get(name, name): score for name, score in scores.items()}
-    return {}
+        options: Any = {"compat_names": False, "include_encodings": _CANDIDATES}
+        for each in detect_all(cells, True, **options) if cells else ():
+            name = str(each["encoding"]).replace("-", "_")
+            found[_CHARDET_NAMES.get(name, name)] = each["confidence"]
+    texts = {name: text for name in _CANDIDATES if (text := _decoded(sample, name))}
+    commonest = {text: name for name, text in reversed(texts.items())}
+    scores: dict[str, float] = {}
+    for name in sorted(texts, key=lambda at: -found.get(at, 0)):
+        scores.setdefault(commonest[texts[name]], found.get(name, 0))
+    return scores
 
 
-def _which_encoding(cause: str, sample: bytes, besides: str = "") -> AnswerNeeded:
+def _which_encoding(cause: str, sample: bytes) -> AnswerNeeded:
     """Ask for the encoding, showing a word of the sample in each encoding that can decode it."""
-    readings: dict[str, str] = {}
     scores = _scores(sample)
-    for encoding in ("utf-8", *sorted(_CANDIDATES, key=lambda at: -scores.get(at, 0))):
-        if encoding != besides and (text := _decoded(sample[:_SAMPLE_BYTES], encoding)):
-            readings.setdefault(text, encoding)
+    readings = [(name, text) for name in ("utf-8", *scores) if (text := _decoded(sample, name))]
+    if not any(scores.values()):
+        readings.sort(key=lambda each: bool(_NOT_WESTERN.search(each[1])))
     answers = [
         answer(f"read it as {_CANDIDATES.get(name, 'Unicode')} ({_example(text)})", encoding=name)
-        for text, name in sorted(
-            readings.items(), key=lambda each: not scores and bool(_NOT_WESTERN.search(each[0]))
-        )
+        for name, text in readings
     ]
     text = f'{cause}. Save it as "CSV UTF-8", or choose the encoding that shows its text correctly'
     return asking(Question("encoding", "", text, tuple(answers)))

@@ -8,17 +8,16 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, TextIO, TypeAlias
+from typing import Any, TextIO
 
 from distinv.errors import InvalidRequest
 from distinv.files.parsing.cells import COLUMNS_MAX, ROW_CHARS, CellRow, Rows, too_long
 from distinv.files.parsing.encodings import open_text
 
-MeaningOf: TypeAlias = Callable[[str], str]
-"""Returns the name of the column that a key stands for, or an empty string."""
-
+_Path = tuple[str, ...]
+"""The keys that lead to a value."""
 _PIECE_CHARS = 1 << 16
 _DEPTH_MAX = 8
 """Maximum number of objects around the list."""
@@ -42,17 +41,14 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 _decoder = json.JSONDecoder(object_pairs_hook=_object)
 
 
-def json_rows(path: Path, encoding: str, meaning_of: MeaningOf) -> Rows:
-    """Return a row source for a JSON file."""
+def json_rows(
+    path: Path, encoding: str, role_of: Callable[[str], str], layout: Mapping[str, str]
+) -> Rows:
+    """Return a row source. `role_of` gives a key's role or "", and `layout` the expected keys."""
 
     def rows(heading: int, width: int) -> Iterator[CellRow]:
         with open_text(path, encoding) as file:
-            if _has_lines(file):
-                yield from _json_lines(file)
-            elif (scanner := _Scanner(file)).peek() == "[":
-                yield from _top_level_list(scanner)
-            else:
-                yield from _objects(file, meaning_of)
+            yield from _json_lines(file) if _has_lines(file) else _document(file, role_of, layout)
 
     return rows
 
@@ -203,11 +199,8 @@ class _Scanner:
             number += 1
             yield _json_row(number, self.value(number))
 
-    def members(self, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-        """Yield the keys that lead to each value in the next object, and in nested objects.
-
-        The caller must read the value, which is never an object.
-        """
+    def members(self, path: _Path = ()) -> Iterator[tuple[_Path, Any, Iterator[CellRow] | None]]:
+        """Yield each path in the next object with its value, or with rows that must be consumed."""
         self.take("{")
         while not self.take("}"):
             key = self.value(1)
@@ -215,8 +208,10 @@ class _Scanner:
                 raise _invalid(1)
             if self.peek() == "{" and len(path) < _DEPTH_MAX:
                 yield from self.members((*path, key))
+            elif self.peek() == "[":
+                yield (*path, key), None, self.elements()
             else:
-                yield *path, key
+                yield (*path, key), self.value(1), None
 
 
 def _invalid(number: int) -> InvalidRequest:
@@ -226,78 +221,72 @@ def _invalid(number: int) -> InvalidRequest:
     )
 
 
-def _top_level_list(scanner: _Scanner) -> Iterator[CellRow]:
-    number = 0
-    for row in scanner.elements():
-        number = row.line
-        yield row
-    if rest := scanner.peek():
-        raise _several_lists() if rest == "[" else _invalid(number)
-
-
-def _objects(file: TextIO, meaning_of: MeaningOf) -> Iterator[CellRow]:
-    """Yield the rows of the list within an object, or else the top-level objects themselves."""
-    wanted, common = _find_list(_Scanner(file), meaning_of)
-    scanner = _Scanner(file)
-    if wanted is None:
-        number = 0
+def _document(
+    file: TextIO, role_of: Callable[[str], str], layout: Mapping[str, str]
+) -> Iterator[CellRow]:
+    """Yield the rows of the document's list, or else the top-level objects themselves."""
+    is_list = (scanner := _Scanner(file)).peek() == "["
+    found = None if is_list else _find_list(scanner, role_of, layout)
+    scanner, number = _Scanner(file), 0
+    if is_list:
+        for row in scanner.elements():
+            number = row.line
+            yield row
+        if rest := scanner.peek():
+            raise _several_lists() if rest == "[" else _invalid(number)
+    elif found is None:
         while scanner.peek():
             number += 1
             yield _json_row(number, scanner.value(number))
-        return
-    for path in scanner.members():
-        for row in scanner.elements() if scanner.peek() == "[" else _no_rows(scanner):
-            if path == wanted:
-                for column, (key, value) in common.items():
-                    if column not in map(meaning_of, row.cells):
-                        row.cells[key] = value
-                yield row
-
-
-def _no_rows(scanner: _Scanner) -> tuple[CellRow, ...]:
-    scanner.value(1)
-    return ()
+    else:
+        wanted, common = found
+        for path, _, rows in scanner.members():
+            for row in rows or ():
+                if path == wanted:
+                    for key, value in common.items():
+                        if not role_of(key) or role_of(key) not in map(role_of, row.cells):
+                            row.cells.setdefault(key, value)
+                    yield row
 
 
 def _find_list(
-    scanner: _Scanner, meaning_of: MeaningOf
-) -> tuple[tuple[str, ...] | None, dict[str, tuple[str, Any]]]:
-    """Return the keys that lead to the rows, and the key and value of each inherited column.
-
-    The keys are None if the object is itself a row.
-    """
-    lists: list[tuple[bool, tuple[str, ...]]] = []
-    values: dict[tuple[str, ...], Any] = {}
-    empty = None
-    for count, path in enumerate(scanner.members()):
+    scanner: _Scanner, role_of: Callable[[str], str], layout: Mapping[str, str]
+) -> tuple[_Path, dict[str, Any]] | None:
+    """Return the path of the rows and the values they inherit, or None if the object is a row."""
+    lists: dict[_Path, set[str]] = {}
+    values: dict[_Path, Any] = {}
+    empty = []
+    for count, (path, value, rows) in enumerate(scanner.members()):
         if count > 10 * COLUMNS_MAX or (len(path) == 1 and path[0].casefold() == "sku"):
-            return None, {}
-        if scanner.peek() != "[":
-            value = scanner.value(1)
-            if meaning_of(path[-1]) in ("sku", *_INHERITED):
-                values[path] = value
+            return None
+        if rows is None:
+            values[path] = value
             continue
-        keys: dict[str, None] = {}
+        keys: set[str] = set()
         row = None
-        for row in scanner.elements():
-            if len(keys) < COLUMNS_MAX:
-                keys |= dict.fromkeys(row.cells)
+        for row in rows:
+            keys.update(row.cells if len(keys) < COLUMNS_MAX else ())
+        if keys and path in lists:
+            raise _several_lists()
         if keys:
-            lists.append(("sku" in map(meaning_of, keys), path))
+            lists[path] = {*map(role_of, sorted(keys))}
         elif row is None:
-            empty = path
-    found = [path for has_skus, path in lists if has_skus]
-    if not found and any(len(path) == 1 and meaning_of(path[0]) == "sku" for path in values):
-        return None, {}
-    found = found or [path for _, path in lists] or ([empty] if empty else [])
-    if len(found) > 1:
+            empty = [path]
+    found = [path for path, roles in lists.items() if "sku" in roles]
+    is_row = not found and any(len(path) == 1 and role_of(path[0]) == "sku" for path in values)
+    if is_row or not (found := found or [*lists] or empty):
+        return None
+    if len(found) > 1 or scanner.peek():
         raise _several_lists(f" ({', '.join([repr('.'.join(path)) for path in found])})")
-    if not found:
-        return None, {}
-    if scanner.peek():
-        raise _several_lists()
-    return found[0], {
-        column: (path[-1], value)
-        for path, value in values.items()
-        if path[:-1] == found[0][: len(path) - 1] and (column := meaning_of(path[-1])) in _INHERITED
-    }
+    common: dict[str, Any] = {}
+    unknown = {}
+    for path, value in reversed(values.items()):
+        encloses = path[:-1] == found[0][: len(path) - 1]
+        key = path[-1] if encloses else ".".join(path)
+        if (encloses or key in layout) and role_of(key) in _INHERITED:
+            common.setdefault(key, value)
+        elif not role_of(key):
+            unknown[key] = value
+    # A key that the file lacks may have been renamed. The reader asks about unknown columns.
+    lost = {*layout.values()} - {*map(role_of, common), *lists.get(found[0], ())}
+    return found[0], common if lost.isdisjoint(_INHERITED) else common | unknown

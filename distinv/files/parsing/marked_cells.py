@@ -6,7 +6,7 @@ A reader marks such cells. Whether a mark matters depends on the column, which `
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Self
 
 from distinv.files.words import words_of
 
@@ -26,6 +26,11 @@ class Unreadable(str):
 
     problem: str
 
+    def __new__(cls, text: str, problem: str = "") -> Self:
+        cell = super().__new__(cls, text)
+        cell.problem = problem
+        return cell
+
 
 class Merged(str):
     """A cell that is covered by a merged cell.
@@ -37,44 +42,37 @@ class Merged(str):
     is_beside: bool
     """Whether the merged cell begins in another column."""
 
-
-def _unreadable(text: str, problem: str) -> Unreadable:
-    cell = Unreadable(text)
-    cell.problem = problem
-    return cell
+    def __new__(cls, value: Any, *, is_beside: bool = False) -> Self:
+        cell = super().__new__(cls, "" if is_beside else value)
+        cell.value, cell.is_beside = value, is_beside
+        return cell
 
 
 def error_cell(text: str) -> Unreadable:
-    return _unreadable(
+    return Unreadable(
         text, f"holds the spreadsheet error {text:.20}; correct the formula or enter the value"
     )
 
 
 def long_number(number: float) -> Unreadable:
     text = f"{number:.14E}"
-    return _unreadable(
+    return Unreadable(
         text,
         f"holds a number of more than 15 digits, which the spreadsheet has rounded to {text}; "
         "format the column as text, and enter the values again",
     )
 
 
-UNSAVED_FORMULA = _unreadable(
+UNSAVED_FORMULA = Unreadable(
     "#N/A",
     "holds a formula that has not been calculated; open the file in a spreadsheet program, "
     "recalculate it and save it",
 )
-_SHARED_NUMBER = _unreadable(
+_SHARED_NUMBER = Unreadable(
     "#N/A",
     "is part of a merged cell, so it is unclear which line or column the number belongs to; "
     "unmerge the cell, and enter each number separately",
 )
-
-
-def covered_by(value: Any, *, is_beside: bool) -> Merged:
-    cell = Merged("" if is_beside else value)
-    cell.value, cell.is_beside = value, is_beside
-    return cell
 
 
 def settle(
@@ -98,9 +96,7 @@ def settle(
         The cells, and an error message if an unknown value can change the result. There are no
         cells if the row says nothing, for example if it only continues the row above.
     """
-    from distinv.files.reading.cell_formats import (
-        is_total,  # The loader's process does not need this.
-    )
+    from distinv.files.reading.cell_formats import is_total  # The loader does not need this.
 
     plain: list[Any] = []
     unknown: dict[int, Unreadable] = {}

@@ -30,8 +30,8 @@ class Marks:
     def __init__(self) -> None:
         self.unreadable: defaultdict[int, dict[int, Unreadable]] = defaultdict(dict)
         """Unreadable cells by row and column."""
-        self.merged: list[tuple[int, int, int, int]] = []
-        """The first row, last row, first column and last column of each merged cell."""
+        self.merged: defaultdict[int, list[Sequence[int]]] = defaultdict(list)
+        """The last row, first column and last column of the merged cells that begin in each row."""
         self.hidden: list[range] = []
         """Rows that are hidden or filtered out."""
 
@@ -45,10 +45,9 @@ def marks_reader(file: IO[bytes], sheets: Sequence[str]) -> Callable[[str], Mark
     if file.read(2) != b"PK":
         file.seek(0)
         stream = _workbook_stream(file.read())
-        starts = [at for kind, at in _xls_records(stream, 0) if kind == 0x85]  # BoundSheet8
-        return lambda name: _xls_marks(
-            stream, *unpack_from("<I", stream, starts[sheets.index(name)])
-        )
+        entries = [at for kind, at in _xls_records(stream, 0) if kind == 0x85]  # BoundSheet8
+        starts = {name: unpack_from("<I", stream, at)[0] for name, at in zip(sheets, entries)}
+        return lambda name: _xls_marks(stream, starts[name])
     archive = ZipFile(file)
     # Some programs write the names of parts with backslashes or in another case.
     names = {name.replace("\\", "/").lower(): name for name in archive.namelist()}
@@ -187,7 +186,7 @@ def _xlsx_marks(xml: bytes, *, is_stale: bool) -> Marks:
 
     for corners in _MERGED.findall(xml, max(0, xml.rfind(b"sheetData"))):
         (top, left), (bottom, right) = [_position(each.decode()) for each in corners]
-        marks.merged.append((top, bottom, left, right))
+        marks.merged[top].append((bottom, left, right))
     if _may_have_marks(xml, is_stale=is_stale):
         _parse(xml, start, end, texts.append)
     # Libraries such as XlsxWriter cannot calculate, and store 0 as the result of every formula.
@@ -231,7 +230,7 @@ def _ods_marks(xml: bytes) -> defaultdict[str, Marks]:
         height = int(cell.get("table:number-rows-spanned", 1))
         width = int(cell.get("table:number-columns-spanned", 1))
         for row, column in product(rows, columns) if height * width > 1 else ():
-            marks.merged.append((row, row + height - 1, column, column + width - 1))
+            marks.merged[row].append((row + height - 1, column, column + width - 1))
         if cell.get("calcext:value-type") == "error" or cell.get("office:value-type") == "error":
             mark = error_cell("".join(texts).strip() or "#N/A")
         # LibreOffice saves an empty result without a type, but with an empty paragraph.
@@ -291,7 +290,8 @@ def _xlsb_marks(data: bytes) -> Marks:
         elif kind in (3, 11):  # BrtCellError and BrtFmlaError
             marks.add_error(row, *unpack_from("<I4xB", data, at))
         elif kind == 176:  # BrtMergeCell
-            marks.merged.append(unpack_from("<4I", data, at))
+            top, *extent = unpack_from("<4I", data, at)
+            marks.merged[top].append(extent)
     return marks
 
 
@@ -356,5 +356,6 @@ def _xls_marks(data: bytes, start: int) -> Marks:
             marks.hidden.append(range(row, row + 1))
         elif kind == 0xE5:  # MergeCells
             (count,) = unpack_from("<H", data, at)
-            marks.merged += iter_unpack("<4H", data[at + 2 : at + 2 + 8 * count])
+            for top, *extent in iter_unpack("<4H", data[at + 2 : at + 2 + 8 * count]):
+                marks.merged[top].append(extent)
     return marks

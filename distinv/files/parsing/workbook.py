@@ -39,19 +39,12 @@ def sheets(path: Path, wanted: str | None, encoding: str | None = None) -> dict[
             f"{str(path)!r} is a spreadsheet; install support for it with pip install "
             "'distinv[excel]', or save it as CSV UTF-8"
         )
-    python = _interpreter()
     chunks: dict[str, list[bytes]] = {}
-    name, is_export = "", False
+    name = ""
     try:
         with path.open("rb") as file:
-            for kind, value in (
-                _load_in_child(python, file, wanted)
-                if python
-                else loader.load_untrusted(file, wanted)
-            ):
-                if kind == "export":
-                    is_export = True
-                elif kind == "sheet":
+            for kind, value in _load(file, wanted):
+                if kind == "sheet":
                     name, chunks[value] = value, []
                 elif kind == "rows":
                     chunks[name].append(value)
@@ -64,31 +57,31 @@ def sheets(path: Path, wanted: str | None, encoding: str | None = None) -> dict[
                     raise InvalidRequest(f"cannot read {what} {str(path)!r}: {value}.")
         with path.open("rb") as file:
             if _NO_CODE_PAGE.match(file.read(1 << 20)):
-                chunks = {name: [_recoded(each, encoding)] for name, each in chunks.items()}
+                return {name: _recoded(each, encoding) for name, each in chunks.items()}
     except OSError as error:
         raise StorageError(f"cannot load {str(path)!r}: {error}") from None
-    return {name: partial(_rows, each, is_export) for name, each in chunks.items()}
+    return {name: partial(_rows, each, "") for name, each in chunks.items()}
 
 
-def _recoded(chunks: Sequence[bytes], encoding: str | None) -> bytes:
-    rows = [row for chunk in chunks for row in pickle.loads(chunk)]
+def _recoded(chunks: Sequence[bytes], encoding: str | None) -> Rows:
+    rows, note = [row for chunk in chunks for row in pickle.loads(chunk)], ""
     texts = [cell for row in rows for cell in row[1] if type(cell) is str and not cell.isascii()]
     if raw := {text: text.translate(_BYTES).encode("latin-1", "replace") for text in texts}:
-        encoding = legacy_encoding(b"\n".join([*raw.values(), b""]), encoding)
+        encoding, note = legacy_encoding(b"\n".join([*raw.values(), b""]), encoding)
         for _, cells, *_ in rows:
             cells[:] = [raw[at].decode(encoding) if at in raw else at for at in cells]
-    return pickle.dumps(rows)
+    return partial(_rows, [pickle.dumps(rows)], note)
 
 
-def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) -> Iterator[CellRow]:
-    note = ""
+def _rows(chunks: Sequence[bytes], note: str, heading: int, width: int) -> Iterator[CellRow]:
+    hidden = ""
     for chunk in chunks:
-        for line, cells, is_marked, is_hidden in pickle.loads(chunk):
+        for line, cells, is_export, is_marked, is_hidden in pickle.loads(chunk):
             if line <= heading:
                 continue
-            if is_hidden and not note:
-                note = f"rows that are hidden or filtered out were read too (see line {line})"
-            yield CellRow(line, cells, "", is_export, is_marked, note if is_hidden else "")
+            if is_hidden and not hidden:
+                hidden = f"rows that are hidden or filtered out were read too (see line {line})"
+            yield CellRow(line, cells, "", is_export, is_marked, hidden if is_hidden else note)
 
 
 def _interpreter() -> str | None:
@@ -104,11 +97,11 @@ def _interpreter() -> str | None:
     return str(installed) if installed.is_file() else None
 
 
-def _load_in_child(python: str, file: IO[bytes], wanted: str | None) -> Iterator[loader.Record]:
-    """Run the loader in a child process and yield its records.
-
-    Raises OSError if it cannot start.
-    """
+def _load(file: IO[bytes], wanted: str | None) -> Iterator[loader.Record]:
+    """Yield the loader's records, from a child process if possible. Raises OSError."""
+    if (python := _interpreter()) is None:
+        yield from loader.load_untrusted(file, wanted)
+        return
     # -S starts faster, and keeps `sitecustomize` from writing to the output.
     paths = [*map(str, sys.path), str(Path(__file__).parents[3])]
     sheet = None if wanted is None else str(wanted)[:1_000]
@@ -134,7 +127,5 @@ def _load_in_child(python: str, file: IO[bytes], wanted: str | None) -> Iterator
         yield "error", loader.TOO_LARGE
     else:
         detail = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        yield (
-            "error",
-            f"the workbook reader exited with status {child.returncode} {detail:.200}".strip(),
-        )
+        cause = f"the workbook reader exited with status {child.returncode} {detail:.200}"
+        yield "error", cause.strip()

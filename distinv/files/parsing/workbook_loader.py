@@ -14,11 +14,13 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import date, datetime, time
+from functools import lru_cache
 from itertools import chain, islice
 from typing import IO, Any, Literal, TypeAlias
 from zipfile import BadZipFile, ZipFile
 
-from distinv.files.parsing.marked_cells import ERRORS, Unreadable, covered_by, long_number
+from distinv.errors import InvalidRequest
+from distinv.files.parsing.marked_cells import ERRORS, Merged, Unreadable, long_number
 from distinv.files.parsing.sheet_marks import Marks, marks_reader
 
 UNPACKED_BYTES_MAX = 1 << 30
@@ -47,20 +49,15 @@ _CELL_BYTES = 32
 """Bytes of memory that the calamine library uses per cell, including empty cells."""
 _CHUNK_ROWS = 1_000
 
-Record: TypeAlias = tuple[Literal["export", "sheet", "rows", "choose", "error", "end"], Any]
+Record: TypeAlias = tuple[Literal["sheet", "rows", "choose", "error", "end"], Any]
 """A message from the loader process, as a (kind, value) pair. The kinds are:
 
-- `export`: distinv wrote the file.
 - `sheet`: the name of the next sheet.
-- `rows`: a pickled list of (line, cells, is marked, is hidden).
+- `rows`: a pickled list of (line, cells, is distinv's export, is marked, is hidden).
 - `choose`: the reason why the user must choose a sheet, and the names of the sheets.
 - `error`: the reason why loading stopped.
 - `end`: loading succeeded.
 """
-
-
-class _Rejected(Exception):
-    """The workbook exceeds a limit."""
 
 
 def unpacked_bytes_max(file_bytes: int) -> int:
@@ -88,7 +85,7 @@ def load_untrusted(
         yield "end", None
     except (KeyboardInterrupt, GeneratorExit):
         raise
-    except _Rejected as error:
+    except InvalidRequest as error:
         yield "error", str(error)
     except MemoryError:
         yield "error", TOO_LARGE
@@ -108,14 +105,12 @@ def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) 
     size, is_export = _inspect_archive(file)
     size = max(size, file_bytes)
     if size > unpacked_bytes_max(file_bytes):
-        raise _Rejected(
+        raise InvalidRequest(
             f"it unpacks to {size:,} bytes, which exceeds the limit of "
             f"{unpacked_bytes_max(file_bytes):,} bytes for a file of this size. Save the table "
             "as CSV UTF-8"
         )
     restrict(size)  # These limits also stop an archive that understates its size.
-    if is_export:
-        yield "export", None
     file.seek(0)
     book = CalamineWorkbook.from_filelike(file)
     visible = [
@@ -135,11 +130,17 @@ def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) 
         yield "sheet", name
         marks = marks_of(name)
         sheet = book.get_sheet_by_name(name)
-        for chunk in _chunks(sheet, marks, _memory_bytes(size) // _CELL_BYTES):
-            output_bytes -= len(chunk)
+        if sheet.end is None:
+            continue
+        height = sheet.end[0] + 1
+        if height > SHEET_ROWS_MAX or height * sheet.width * _CELL_BYTES > _memory_bytes(size):
+            raise InvalidRequest(TOO_LARGE)
+        rows = _rows(sheet, marks, is_export=is_export)
+        while chunk := list(islice(rows, _CHUNK_ROWS)):
+            output_bytes -= len(data := pickle.dumps(chunk))
             if output_bytes < 0:
-                raise _Rejected(TOO_LARGE)
-            yield "rows", chunk
+                raise InvalidRequest(TOO_LARGE)
+            yield "rows", data
 
 
 def _inspect_archive(file: IO[bytes]) -> tuple[int, bool]:
@@ -156,69 +157,34 @@ def _inspect_archive(file: IO[bytes]) -> tuple[int, bool]:
     return size, f">{EXPORTED_AT.isoformat()}Z</dcterms:modified>".encode() in properties
 
 
-def _chunks(sheet: Any, marks: Marks, cells_max: int) -> Iterator[bytes]:
-    if sheet.end is None:
-        return
-    height = sheet.end[0] + 1
-    if height > SHEET_ROWS_MAX or height * sheet.width > cells_max:
-        raise _Rejected(TOO_LARGE)
-    texts: dict[str, str] = {}  # Pickle stores a shared string only once.
-    rows = _rows(sheet, marks, texts)
-    while chunk := list(islice(rows, _CHUNK_ROWS)):
-        yield pickle.dumps(chunk)
-        texts.clear()
-
-
-def _rows(
-    sheet: Any, marks: Marks, texts: dict[str, str]
-) -> Iterator[tuple[int, list[Any], bool, bool]]:
+def _rows(sheet: Any, marks: Marks, *, is_export: bool) -> Iterator[tuple[Any, ...]]:
     """Yield the rows that are not empty, with their marks applied."""
     first, width = sheet.start[1], sheet.width
     # Calamine's range ends before the rows that hold only uncalculated formulas.
     below = ((at, [""] * width) for at in sorted(marks.unreadable) if at > sheet.end[0])
     hidden = sorted(marks.hidden, key=lambda rows: -rows.start)
-    merged = _MergedCells(marks, first, width)
+    shared = lru_cache(8 * _CHUNK_ROWS)(str)  # Pickle stores a shared string only once.
+    merged: list[tuple[int, int, int, Any]] = []
     for at, row in chain(enumerate(sheet.iter_rows()), below):
-        unreadable = marks.unreadable.get(at)
-        if unreadable is None and row.count("") == len(row):
+        if at not in marks.unreadable and row.count("") == len(row):
             continue
-        cells = [texts.setdefault(v, v) if type(v) is str else _cell(v) for v in row]
-        for column, cell in unreadable.items() if unreadable else ():
+        cells = [shared(v) if type(v) is str else _cell(v) for v in row]
+        for column, cell in marks.unreadable.get(at, {}).items():
             if 0 <= column - first < width:
                 cells[column - first] = cell
-        is_marked = merged.cover(at, cells) or Unreadable in map(type, cells)
-        is_marked = is_marked or not ERRORS.isdisjoint(cells)
+        # A covered cell may still hold an earlier value, which the user cannot see.
+        merged = [each for each in merged if each[0] >= at]
+        for _, left, _, value in merged:
+            cells[left] = Merged(value, is_beside=False)
+        for bottom, left, right in marks.merged.get(at, ()):
+            if 0 <= left - first < width and (value := cells[left - first]) != "":
+                merged.append((bottom, left - first, min(right - first + 1, width), value))
+        for _, left, stop, value in merged:
+            cells[left + 1 : stop] = [Merged(value, is_beside=True)] * (stop - left - 1)
+        is_marked = bool(merged) or Unreadable in map(type, cells) or not ERRORS.isdisjoint(cells)
         while hidden and hidden[-1].stop <= at:
             hidden.pop()
-        yield at + 1, cells, is_marked, bool(hidden) and at in hidden[-1]
-
-
-class _MergedCells:
-    """Copies the value of each merged cell to the cells that it covers, row by row."""
-
-    def __init__(self, marks: Marks, first: int, width: int) -> None:
-        self._waiting = [
-            (top, bottom, left - first, min(right - first + 1, width))
-            for top, bottom, left, right in sorted(marks.merged, reverse=True)
-            if 0 <= left - first < width
-        ]
-        self._open: list[tuple[int, int, int, int, Any]] = []
-
-    def cover(self, at: int, cells: list[Any]) -> bool:
-        """Mark the covered cells of row `at`, and return whether it has any."""
-        while self._waiting and self._waiting[-1][0] <= at:
-            top, bottom, left, stop = self._waiting.pop()
-            if top == at and cells[left] != "":
-                self._open.append((top, bottom, left, stop, cells[left]))
-        if not self._open:
-            return False
-        self._open = [each for each in self._open if each[1] >= at]
-        for top, _, left, stop, value in self._open:
-            # A covered cell may still hold an earlier value, which the user cannot see.
-            cells[left + 1 : stop] = [covered_by(value, is_beside=True)] * (stop - left - 1)
-            if at > top:
-                cells[left] = covered_by(value, is_beside=False)
-        return bool(self._open)
+        yield at + 1, cells, is_export, is_marked, bool(hidden) and at in hidden[-1]
 
 
 def _cell(value: Any) -> Any:
@@ -235,11 +201,8 @@ def main(wanted: str | None) -> None:
     """Read a workbook from standard input, and write pickled records to standard output."""
     import python_calamine  # noqa: F401  (counted as part of the initial address space)
 
-    if sys.platform == "win32":
-        records = load_untrusted(sys.stdin.buffer, wanted)
-    else:
-        records = load_untrusted(sys.stdin.buffer, wanted, _resource_limiter())
-    for record in records:
+    restrict = (lambda size: None) if sys.platform == "win32" else _resource_limiter()
+    for record in load_untrusted(sys.stdin.buffer, wanted, restrict):
         pickle.dump(record, sys.stdout.buffer)
         # If this process aborts, the parent can still report which sheet was being read.
         sys.stdout.buffer.flush()

@@ -253,7 +253,7 @@ def finish_opening(table: Table, path: Path, content: Content, name: str) -> Non
         _locate_sheet(table, name, layout.sheet or "")
     table.digest = content.digest[:16]
     if table.is_json:
-        rows = json_rows(path, encoding, lru_cache(COLUMNS_MAX)(table.role_of))
+        rows = json_rows(path, encoding, lru_cache(COLUMNS_MAX)(table.role_of), layout.columns)
         table.source = _flattened(rows, table) if table.wanted.amount else rows
         table.is_literal = True
     elif line := table.heading_line:

@@ -179,7 +179,8 @@ def _tests(
 
 def _words_in(cell: object) -> list[str]:
     """Return a cell in normalized form, followed by its parts if it is a list of words."""
-    text = "" if is_blank(cell) else str(cell)
+    if is_blank(text := str(cell)):
+        return [text.strip().casefold(), ""]
     if (number := number_of(text)) is not None:
         return [str(number)]
     return [heading_of(text) or text.strip(), *filter(None, map(heading_of, text.split(",", 9)))]

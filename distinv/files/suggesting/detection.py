@@ -46,7 +46,7 @@ def open_table(
     `purpose` is included in the file's digest. Raises InvalidRequest if no layout is evident. A
     draft may lack columns, and takes the first answer to each question about them.
     """
-    content = inspect_file(path, purpose, options.encoding)
+    content = inspect_file(path, purpose, options.encoding, guess=options.guess)
     format = opening.format_of(path, content, options.format)
     layout = Layout.from_dict({"kind": purpose.partition(" ")[0], "format": format, "columns": {}})
     table = GuessedTable(layout, wanted, options, locations, is_draft=is_draft)
