@@ -126,3 +126,88 @@ def test_layout_has_the_usual_words_and_asks_about_others(shop: Shop) -> None:
 
 def test_two_dates_do_not_stop_an_import(shop: Shop) -> None:
     assert counts(shop.load(f"{PLAIN},Date,Date", "1,A,2,2026-03-01,2026-03-02")) == (1, 0, 0)
+
+
+@pytest.mark.parametrize(
+    ("heading", "number", "status", "is_same"),
+    [
+        ("Order", 1, "shipped", True),
+        ("Order", 1041, "paid", True),
+        ("Order", 1, "paid", False),
+        ("Receipt", 1041, "paid", False),
+    ],
+)
+def test_order_may_change_its_date(
+    shop: Shop, heading: str, number: int, status: str, is_same: bool
+) -> None:
+    headings = f"{heading},Date,SKU,Qty,Status"
+    shop.load(headings, f"{number},2026-03-01,A,1,paid")
+    report = shop.load(headings, f"{number},2026-03-02,A,1,{status}")
+    assert (report.replayed, len(report.questions)) == (is_same, not is_same)
+
+
+@pytest.mark.parametrize(
+    ("rows", "sold"),
+    [
+        ("1,A,-1,", 2),
+        ("1-R,A,-1,", 2),
+        ("1,A,1,paid", 1),
+        ("1,A,0,cancelled", 0),
+        ("1,A,3,paid 1,B,1,cancelled", 3),
+        ("2,B,1,cancelled", 3),
+        ("9,A,-1,", 3),
+    ],
+)
+def test_order_after_an_archive_can_be_taken_back(shop: Shop, rows: str, sold: int) -> None:
+    archive(shop)
+    shop.ship({"A": 3}, reference="1")
+    shop.release(shop.reserve({"B": 1}, reference="2"))
+    for _ in range(2):
+        counts(shop.load(STATUS, rows, changed_orders="update", unmatched_returns="skip"))
+        assert shop.sold()[:2] == [sold, 0]
+
+
+def test_answer_new_does_not_drop_a_returned_order(shop: Shop) -> None:
+    shop.load(PLAIN, "1,A,2")
+    archive(shop)
+    rows = "1,A,2,returned 2,B,1,paid"
+    (question,) = shop.load(STATUS, rows, archived_orders="new").questions
+    shop.receive({"A": 2}, reference="1", reason="returned")
+    assert counts(shop.load(STATUS, rows, archived_orders="new"))[0] == 1
+    assert shop.load(STATUS, "1,A,2,paid", archived_orders="new").questions
+    options = question.answers[0].added_to({"archived_orders": "new"})
+    assert counts(shop.load(STATUS, "3,A,1,returned 4,B,1,paid", **options)) == (1, 0, 1)
+    assert shop.sold()[:2] == [0, 2]
+
+
+def test_orders_of_one_command_can_be_cancelled_in_turn(shop: Shop) -> None:
+    shop.execute([calls.ship({"A": 2}, reference="1"), calls.ship({"A": 3}, reference="2")])
+    for row, sold in (("2,A,3,cancelled", 2), ("1,A,2,cancelled", 0)):
+        assert (shop.load(STATUS, row).errors, shop.sold()[0]) == ((), sold)
+
+
+def test_return_that_is_undone_after_its_sale_is_not_sold_again(shop: Shop) -> None:
+    for report in [shop.load(PLAIN, "1,A,3"), shop.load(PLAIN, "1,A,-1")]:
+        shop.undo_import(report.import_id)
+    counts(shop.load(PLAIN, "1,A,3", changed_orders="update"))
+    assert shop.sold()[0] == 3
+
+
+def test_total_of_a_grown_order_includes_a_separate_return(shop: Shop) -> None:
+    for row in ("1,A,2,", "1-R,A,-1,", "1,A,3,1"):
+        counts(shop.load(f"{PLAIN},returned_quantity", row, changed_orders="update"))
+    assert shop.sold()[0] == 2
+
+
+def test_parcel_is_not_taken_for_a_repeated_sale(shop: Shop) -> None:
+    order = shop.reserve({"A": 2}, commit=True, reference="1")
+    for _ in range(2):
+        shop.fulfill(order, {"A": 1})
+    counts(shop.load(PLAIN, "1,A,1", changed_orders="update"))
+    assert shop.sold()[0] == 1
+
+
+def test_total_of_a_reinstated_order_includes_a_separate_return(shop: Shop) -> None:
+    for row in ("1,A,3,paid,", "1-R,A,-1,,", "1,A,3,cancelled,1", "1,A,3,paid,1"):
+        counts(shop.load(f"{STATUS},returned_quantity", row, changed_orders="update"))
+    assert shop.sold()[0] == 2

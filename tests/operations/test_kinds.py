@@ -23,7 +23,7 @@ MOVEMENTS = {
     "between locations": {Kind.TRANSFER},
     # See `is_count` in protocol/history.py, apply/timeline.py, and files/booking/import_history.py.
     "overwriting": {Kind.SET_ON_HAND, Kind.APPLY_COUNT},
-    # See apply/allowances.py, apply/timeline.py, and files/reversal_totals.py.
+    # See apply/allowances.py, apply/timeline.py, and files/orders/balance.py.
     "cancelling": {Kind.REVERSE, Kind.ALREADY_COUNTED},
 }
 

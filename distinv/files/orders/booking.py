@@ -8,10 +8,10 @@ time: a command whose plan is outdated finds its key used, and the order is plan
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import groupby
+from itertools import groupby, product
 from typing import Any, cast
 
 from distinv.api import query_builders
@@ -32,13 +32,13 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.files.booking.importing import ATTEMPTS_MAX, IN_FLIGHT_MAX, in_parts
+from distinv.files.orders.balance import Balance
 from distinv.files.orders.importing import OrderImport, moved_back
-from distinv.files.orders.ledger import Booked, OrderLedger, order_key
-from distinv.files.orders.plan import Order, Plan, Planner, sale_named
+from distinv.files.orders.ledger import OrderLedger, order_key
+from distinv.files.orders.plan import Order, Plan, Planner
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import Table
-from distinv.inventory.protocol.commands import Reverse, ReverseLines
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS, is_text
 from distinv.model import MAIN
@@ -78,18 +78,16 @@ class OrderBooking:
     async def prepare(self) -> None:
         """Compare the file with the ledger, and preview the changes. This sends no commands."""
         backend, job = self._backend, self._job
-        references = await backend.run_blocking(partial(job.references, self._planner.prefix))
-        await self._ledger.load(references)
+        await self._ledger.load(await backend.run_blocking(job.references))
         await backend.run_blocking(self._sort_orders)
         for order in self._others if backend.is_partitioned else ():
             await self._refresh(order)
-        if not backend.is_partitioned:
-            await self._ledger.load_reversals(await backend.run_blocking(self._reversed_sales))
+        await self._ledger.load_reversals(await backend.run_blocking(self._reversed_sales))
         plans = in_parts(self._plans(), lambda each: len(each[1].sale) + len(each[1].back))
         while part := await backend.run_blocking(partial(next, plans, None)):
             rows = [row for _, plan in part for row in (*plan.sale, *moved_back(plan))]
             await job.preview.load(backend, job.preview.unknown(rows))
-            await backend.run_blocking(partial(_simulate, job, part))
+            await backend.run_blocking(partial(job.simulate_plans, part))
         self._cancelled = [
             order
             for order in self._cancelled
@@ -109,59 +107,53 @@ class OrderBooking:
             for line in planner.fill_in(order) if order.emptied else ():
                 job.tally.ignored.pop(line, None)
             name = order.reference
-            if order.is_cancelled and not (ledger.booked(name).sales or ledger.is_cancelled(name)):
-                self._cancelled += [] if planner.is_unknown(order) else [order]
+            if order.is_cancelled and not (ledger.balance(name).sales or ledger.is_cancelled(name)):
+                is_new = planner.table.options.archived_orders == "new" and not ledger.has(name)
+                self._cancelled += [order] if is_new or not planner.is_unknown(order) else []
             if not order.rows:
                 continue
             if order.rows.keys() != {"sold"}:
                 totals[order.reference] = order.returned_in_total
-            if planner.is_new_sale(order):
-                plan = Plan(order.rows["sold"])
-            elif planner.is_replay(order):
-                plan = Plan()
-            elif "return" in order.rows:  # The plan may depend on a sale in a later line.
-                self._others.append(order)
-                continue
-            else:
-                plan = planner.plan(order, {})
-            if plan.back or (plan.question and self._backend.is_partitioned):
-                self._others.append(order)
-            elif plan.is_settled:
+            # The plan of a return may depend on a sale in a later line.
+            plan = planner.shortcut(order) or planner.plan(order, {})
+            if plan.is_settled and "return" not in order.rows:
                 job.settle(order, plan)
-            elif self._ledger.has(order.reference) or order.rows.keys() != {"sold"}:
+            elif ledger.has(name) or order.rows.keys() != {"sold"}:
                 self._others.append(order)
             elif job.accepts(order, plan):
                 for row in plan.sale:
                     self._sales.add(row, 0)
         self._drop_included_returns(totals)
         # A return follows its sale, and precedes the sales that may need its goods.
-        named = {name for order in self._others for name in order.sales_named(planner.prefix)}
-        self._early = named
+        named = self._early = {name for order in self._others for name in order.sales_named()}
         self._others += [at for at in self._spooled() if at.reference in named] if named else []
         self._others.sort(key=lambda at: ("sold" in at.rows, at.reference not in named))
-        self._others = list(_after_their_sales(self._others, planner.prefix))
+        place = {order.reference: at for at, order in enumerate(self._others)}
+        self._others.sort(key=partial(_after_its_sales, place))
 
     def _drop_included_returns(self, totals: dict[str, Counter[str]]) -> None:
         """Ignore the separate returns whose units their order also reports as back."""
         returns: dict[tuple[str, str], list[tuple[Order, ImportRow]]] = {}
         for order in self._others:
             for row in order.of("return"):
-                if (sale := sale_named(order.reference, row.sale, self._planner.prefix)) in totals:
+                if (sale := order.sale_of(row)) in totals:
                     returns.setdefault((sale, row.sku), []).append((order, row))
         for (sale, sku), rows in returns.items():
-            for order, row in (
-                rows if sum([at.quantity for _, at in rows]) <= totals[sale][sku] else ()
-            ):
+            is_included = sum([row.quantity for _, row in rows]) <= totals[sale][sku]
+            for order, row in rows if is_included else ():
                 order.drop({row})
                 if row.line not in order.lines:
                     self._job.tally.ignore(row.line, "of returns that their order also reports")
         self._others = [order for order in self._others if order.rows]
 
-    def _reversed_sales(self) -> set[tuple[int, str]]:
+    def _reversed_sales(self, *orders: Order) -> set[tuple[int, str]]:
         """Return the seq and SKU of the sales that may have come back under other references."""
-        orders = [order for order in self._others if order.returned_in_total]
-        back = [each for order in orders for each in self._planner.plan(order, {}).back]
-        return {(each.seq, each.key[0]) for each in back if each.seq}
+        found: set[tuple[int, str]] = set()
+        for order in orders or self._others:
+            states: dict[str, Balance] = {}
+            skus = {each.key[0] for each in self._planner.plan(order, states).back}
+            found.update(product([seq for each in states.values() for seq in each.sales], skus))
+        return found
 
     async def _refresh(self, order: Order) -> None:
         """Read the latest entries of an order, and of the sales that it returns."""
@@ -169,7 +161,7 @@ class OrderBooking:
             # This completes a sale that has reached only some of its partitions.
             with suppress(OutcomeUnknown):
                 await self._backend.resolve(order_key(order.reference), None)
-        await self._ledger.refresh([order.reference, *order.sales_named(self._planner.prefix)])
+        await self._ledger.refresh([order.reference, *order.sales_named()])
 
     def _spooled(self) -> Iterator[Order]:
         for reference, rows in groupby(self._sales, lambda row: row.about.reference):
@@ -182,7 +174,7 @@ class OrderBooking:
                 yield order
 
     def _plans(self) -> Iterator[tuple[Order, Plan]]:
-        states: dict[str, Booked] = {}
+        states: dict[str, Balance] = {}
         orders, self._others = self._others, []
         for order in orders:
             plan = self._planner.plan(order, states)
@@ -239,9 +231,8 @@ class OrderBooking:
             keys = {order.reference: job.level_of(order) or spare[0] for order in orders}
             rows = await backend.query(query_builders.level_rows(sorted({*keys.values()})))
             used = {(at.sku, at.location) for at in rows if at.version}
-            call = job.cancelling(
-                {name: at if at in used else spare[0] for name, at in keys.items()}
-            )
+            keys |= {name: spare[0] for name, key in keys.items() if key not in used}
+            call = job.cancelling(keys)
             job.note_seq((await self._outcome(call, await backend.begin(call, None))).seq)
 
     async def _complete(self, order: Order, call: Call[Accepted], begun: Any) -> None:
@@ -251,7 +242,7 @@ class OrderBooking:
         except IdempotencyKeyReused:
             await self._book(order)
         except _REJECTIONS as error:
-            await self._reject(order, Plan(order.rows["sold"]), error)
+            self._reject(order, Plan(order.rows["sold"]), error)
         else:
             order.applied.update(() if outcome.replayed else order.lines)
             self._job.settle(order, Plan(), outcome.seq)
@@ -275,23 +266,19 @@ class OrderBooking:
                 outcome = await self._outcome(call, await self._backend.begin(call, None))
             except IdempotencyKeyReused:
                 continue
-            except (AlreadyExists, QuantityExceeded) as error:
-                reversal = call.operations[error.operation]
-                assert isinstance(reversal, Reverse | ReverseLines)
-                short = error.shortages if isinstance(error, QuantityExceeded) else ()
-                left = {(each.sku, each.location): each.available for each in short}
-                ledger.note_exhausted(reversal.seq, left or None)
+            except (AlreadyExists, QuantityExceeded):
+                await ledger.load_reversals(self._reversed_sales(order))
             except _REJECTIONS as error:
                 is_unsupported = type(error) in (InvalidRequest, VersionMismatch) and not error.seq
                 if is_unsupported and not plan.sale and not self._backend.is_partitioned:
                     text = "the servers cannot take back a part of a sale before release 0.3"
-                    return await self._reject(order, plan, type(error)(f"{text}: {error}"))
-                return await self._reject(order, plan, error)
+                    error = type(error)(f"{text}: {error}")
+                return self._reject(order, plan, error)
             else:
                 seq = outcome.seq
                 order.applied.update([row.line for row in rows if not outcome.replayed])
         changing = InvalidRequest("this order keeps changing in the ledger; import it again")
-        return await self._reject(order, Plan(), changing)
+        return self._reject(order, Plan(), changing)
 
     def _feasible(self, order: Order, plan: Plan) -> Plan:
         """Return the plan, with the goods received where their sale is not to be reversed.
@@ -299,15 +286,16 @@ class OrderBooking:
         Partitions cannot reverse. And an undo never reverses a command that reverses the import's
         own sale, so such a command must do nothing else, not even move goods to another location.
         """
-        names = [order.reference, *order.sales_named(self._planner.prefix)]
-        own = self._ledger.sales_of(self._job.import_id, names)
+        names = [order.reference, *order.sales_named()]
+        sales = [each for name in names for each in self._ledger.balance(name).sold_by]
+        own = {each.seq for each in sales if each.import_id == self._job.import_id}
         if all(each.seq in own and each.location == each.key[1] for each in plan.back):
             own = set()
         back = [
             each._replace(seq=None) if self._backend.is_partitioned or each.seq in own else each
             for each in plan.back
         ]
-        return Plan(back=back)
+        return Plan(back=back, exhausted=plan.exhausted)
 
     async def _outcome(self, call: Call[Accepted], begun: Any) -> Accepted:
         """Wait for a command, and send it again while its outcome is unknown."""
@@ -322,23 +310,14 @@ class OrderBooking:
                 raise error.__cause__ from None
             raise
 
-    async def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
-        job, rows = self._job, plan.sale
+    def _reject(self, order: Order, plan: Plan, error: DistinvError) -> None:
+        job = self._job
         if isinstance(error, InsufficientStock):
-            job.reject_shortages(rows, error.shortages)
-        elif isinstance(error, NotFound) and rows:
-            skus, locations = {row.sku for row in rows}, {row.location for row in rows}
-            query = query_builders.unknown(sorted(skus), sorted(locations))
-            job.reject_unknown(await self._backend.query(query), rows)
+            job.reject_shortages(plan.sale, error.shortages)
         if job.tally.rejected.keys().isdisjoint(order.lines):
             for line in order.lines:
                 job.tally.reject(line, error.code, str(error))
         job.reject_order(order)
-
-
-def _simulate(job: OrderImport, plans: Iterable[tuple[Order, Plan]]) -> None:
-    for order, plan in plans:
-        job.simulate_plan(order, plan)
 
 
 def _causes(order: Order, plan: Plan) -> list[ImportRow]:
@@ -349,12 +328,7 @@ def _causes(order: Order, plan: Plan) -> list[ImportRow]:
     return [row for row in order.of("cancelled", "returned", "return") if row.sku in skus]
 
 
-def _after_their_sales(orders: Sequence[Order], prefix: str) -> Iterator[Order]:
-    """Yield the orders in their sequence, but each return right after the last sale it names."""
-    position = {order.reference: at for at, order in enumerate(orders)}
-
-    def place(at: int) -> tuple[int, bool]:
-        last = max([position.get(name, -1) for name in orders[at].sales_named(prefix)], default=-1)
-        return max(at, last), last > at
-
-    return (orders[at] for at in sorted(range(len(orders)), key=place))
+def _after_its_sales(place: dict[str, int], order: Order) -> tuple[int, bool]:
+    """Sort orders by their places, but each return right after the last sale that it names."""
+    sales = [(place.get(name, -1), True) for name in order.sales_named()]
+    return max([(place[order.reference], False), *sales])

@@ -8,16 +8,20 @@ from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest
 from distinv.files.booking.tally import Tally
-from distinv.files.orders.days import with_day
+from distinv.files.orders.days import day_of, with_day
 from distinv.files.orders.statuses import OrderStatuses, Place
 from distinv.files.reading.cell_formats import is_blank, is_total
 from distinv.files.reading.first_pass import FirstPass
 from distinv.files.reading.import_rows import FileKind, ImportRow
 from distinv.files.reading.spool import Spool
 from distinv.files.reading.table import INHERITED_CHARS, Row, Table
+from distinv.files.words import scope_of
 from distinv.inventory.protocol.commands import Metadata, check_metadata
 
+_TOTALS = ("returned_quantity", "cancelled_quantity")
 _MINUS = re.compile(r"(?<![eE])[-−(]")
+_LONG_NUMBER = re.compile(r"[1-9]\d{3}")
+"""Matches an order number that is too high for a count that restarts every day."""
 
 
 class OrderPass(FirstPass):
@@ -39,6 +43,7 @@ class OrderPass(FirstPass):
         """For each order, the lines without units. One without a SKU stands for the whole order."""
         self._skips_no_code |= not table.is_json and not table.is_plain
         self._prefix = table.options.reference_prefix or ""
+        self._has_order_numbers = scope_of(table.heading_for("reference")) == "order"
         self._reference = ""
         self._error: InvalidRequest | None = None
 
@@ -65,15 +70,17 @@ class OrderPass(FirstPass):
             stub = ImportRow(row.line, sku, about=about, status=status)
             if "reference" in values and (sku or "quantity" not in values):
                 self.emptied.setdefault(reference, []).append(stub)
-        if self._error is not None:
-            if row.problem:  # The cells may be shifted, so the status cannot be trusted.
+            if self._error and row.problem:  # The cells may be shifted, and with them the status.
                 self.reject(stub, self._error)
-            else:
+            elif self._error:
                 self.unreadable.append((stub, self._error))
-        elif not rows and ("status" in values or "cancelled" in values):
-            self.status_lines.setdefault(reference, []).append(row.line)
-        for each in rows if self._error is None else ():
-            if not is_blank(day := values.get("date")):
+            elif "status" in values or "cancelled" in values:
+                self.status_lines.setdefault(reference, []).append(row.line)
+            return
+        is_unique = self._has_order_numbers and _LONG_NUMBER.search(reference, len(self._prefix))
+        day = "" if is_unique else day_of(values.get("date"), values.get("status"))
+        for each in rows:
+            if day:
                 each = replace(each, about=replace(each.about, note=with_day(each.about.note, day)))
             part = self.references.setdefault(reference, len(self.references))
             self._add(replace(each, status=status) if status else each, part)
@@ -81,13 +88,7 @@ class OrderPass(FirstPass):
     def _parts_of(self, row: Row) -> list[ImportRow]:
         """Read a line as one row for each of its quantities that is not 0."""
         values = row.values
-        if values.keys().isdisjoint(("returned_quantity", "cancelled_quantity", "sale_reference")):
-            return [] if (only := self._read_row(row)) is None else [only]
-        others = [
-            column
-            for column in ("returned_quantity", "cancelled_quantity")
-            if not is_blank(values.get(column))
-        ]
+        others = [at for at in _TOTALS if at in values and not is_blank(values[at])]
         if others and is_blank(values.get("quantity")):
             values["quantity"] = 0
         rows = [] if (ordered := self._read_row(row)) is None else [ordered]

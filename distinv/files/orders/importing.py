@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
 from itertools import chain, groupby
-from operator import attrgetter
 
 from attrs import evolve
 from msgspec.structs import replace
@@ -24,10 +24,11 @@ from distinv.files.booking.import_history import note_of_import
 from distinv.files.booking.importing import BATCH_BYTES, Import
 from distinv.files.checking.names import Problem
 from distinv.files.checking.preview import Key, key_of
+from distinv.files.orders.balance import by_sku
 from distinv.files.orders.first_pass import OrderPass
 from distinv.files.orders.ledger import AMENDED, CANCELLED, order_key
-from distinv.files.orders.plan import UNSOLD, Order, Plan, TakeBack, sale_named, units_of
-from distinv.files.orders.statuses import Role, Status, Verdict, status_question
+from distinv.files.orders.plan import ORDERED, UNSOLD, Order, Plan, TakeBack, sale_named, units_of
+from distinv.files.orders.statuses import Role, Verdict, doubt_about, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_total
 from distinv.files.reading.first_pass import FirstPass
@@ -58,13 +59,15 @@ class OrderImport(Import):
     first_pass: OrderPass
 
     def _first_pass(self) -> FirstPass:
-        options = self._table.options
-        if not is_text(options.reference_prefix or "", _PREFIX_CHARS, 0):
+        self.prefix = self._table.options.reference_prefix or ""
+        if not is_text(self.prefix, _PREFIX_CHARS, 0):
             raise InvalidRequest(
                 f"reference_prefix must be a string of at most {_PREFIX_CHARS} characters"
             )
         self._problems: tuple[Mapping[str, Problem], Mapping[str, Problem]] = {}, {}
-        return OrderPass(self._table, self.kind, self.tally, self._spool)
+        first = OrderPass(self._table, self.kind, self.tally, self._spool)
+        self.statuses = first.statuses
+        return first
 
     def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
         # An order that was booked before may name an item that has been deleted since.
@@ -72,24 +75,24 @@ class OrderImport(Import):
 
     def report(self, changes: Sequence[LevelChange], *, dry_run: bool) -> ImportReport:
         report = super().report(changes, dry_run=dry_run)
-        return evolve(report, statuses=self.first_pass.statuses.counts())
+        return evolve(report, statuses=self.statuses.counts())
 
     # --- orders ---------------------------------------------------------------------------------
 
-    def references(self, prefix: str) -> set[str]:
+    def references(self) -> set[str]:
         """Return the references of the file's orders, and of the sales that they may return."""
         first = self.first_pass
-        marked = {sale_named(name, "", prefix) for name in first.references}
+        marked = {sale_named(name, "", self.prefix) for name in first.references}
         return {*first.references, *first.emptied, *first.sales, *marked} - {""}
 
     def orders(self) -> Iterator[Order]:
         """Yield the valid orders, and reject or ignore all other lines. Call this only once."""
         first, tally = self.first_pass, self.tally
         for row, error in first.unreadable:
-            role = first.statuses.judge(row.about.reference, row.status).role
-            if role == "charge" or (self._is_charge(row) and not self._is_item(row)):
+            self.statuses.uses[verdict := self.statuses.judge(row)] += 1
+            if verdict.role == "charge" or (self._is_charge(row) and not self._is_item(row)):
                 tally.ignore(row.line, _CHARGE)
-            elif role in ("skip", "cancelled", "returned", "void"):
+            elif verdict.role in ("skip", "cancelled", "returned", "void"):
                 tally.ignore(row.line, UNSOLD)
             else:
                 first.reject(row, error)
@@ -105,16 +108,15 @@ class OrderImport(Import):
                 yield order
 
     def _order_of(self, reference: str, rows: Sequence[ImportRow]) -> Order:
-        order, statuses = Order(reference, {}), self.first_pass.statuses
-        unclear: Verdict | None = None
-        cancelled: dict[int, Status] = {}
+        order, statuses = Order(reference, {}, self.prefix), self.statuses
         verdicts: dict[int, Verdict] = {}
         known: dict[str, set[Role]] = {}
         for row in self.first_pass.emptied.get(reference, ()):
-            order.emptied.append((statuses.peek(reference, row.status).role, row))
+            order.emptied.append((statuses.judge(row).role, row))
         for line, group in groupby(rows, lambda row: row.line):
             first, *others = group
-            verdict = verdicts[line] = statuses.judge(reference, first.status)
+            verdict = verdicts[line] = statuses.judge(first)
+            statuses.uses[verdict] += 1
             role, cause = verdict.role, verdict.cause
             if first.sku in self._problems[0] and (role == "charge" or self._is_label(first, rows)):
                 self.tally.ignore(line, _CHARGE)
@@ -124,19 +126,13 @@ class OrderImport(Import):
                 known = known or self._roles_by_sku(rows)
                 role = "void" if known.get(first.sku, known[""]) == {"cancelled"} else None
             if role is None or role == "charge":
-                self.ask(order, [line], status_question(cause))
+                self.ask(order, [line], doubt_about(cause))
                 continue
-            if role == "return" and self._is_returned_sale(first, verdict):
+            if verdict.is_returned_sale and not order.sale_of(first):
                 role, cause = "returned", cause._replace(is_answered=True)
-                verdict = verdict._replace(cause=cause)
+                verdicts[line] = verdict._replace(cause=cause)
             if role in ("skip", "void") and not cause.is_answered:
-                order.causes[role] = min(
-                    cause, order.causes.get(role, cause), key=attrgetter("name")
-                )
-            if role == "returned":
-                unclear = verdict
-            if role == "cancelled" and not cause.is_answered:
-                cancelled[line] = cause
+                order.causes[role] = min(cause, order.causes.get(role, cause), key=str)
             try:
                 self._add(order, role, [first, *others])
             except NothingToDo as nothing:
@@ -149,32 +145,19 @@ class OrderImport(Import):
                     self.tally.ignore(line, UNSOLD)
         if any(row.status != rows[0].status for row in rows):
             self._find_repeated_lines(order, verdicts)
-        if unclear is not None:
-            self._find_return_lines(order, unclear)
-        if cancelled:
-            self._find_cancelling_lines(order, cancelled)
-        for roles in (order.of("sold", "cancelled", "returned", "skip"), order.of("return")):
-            if times := [row.about.occurred_at_us for row in roles if row.about.occurred]:
-                order.occurred_us = order.occurred_us or min([at for at in times if at])
+        if order.of("returned", "cancelled"):
+            self._find_undoing_lines(order, verdicts)
+        order.occurred_us = _time_of(order.of(*ORDERED)) or _time_of(order.of("return"))
         return order
 
     def _roles_by_sku(self, rows: Sequence[ImportRow]) -> dict[str, set[Role]]:
         """Return the clear roles of each item's lines, and under "" those of all lines."""
         found: dict[str, set[Role]] = {"": set()}
         for row in rows:
-            if role := self.first_pass.statuses.peek(row.about.reference, row.status).role:
+            if role := self.statuses.judge(row).role:
                 for sku in (row.sku, ""):
                     found.setdefault(sku, set()).add(role)
         return found
-
-    def _is_returned_sale(self, row: ImportRow, verdict: Verdict) -> bool:
-        """Return whether a line that the user calls a return is the sale itself."""
-        prefix = self._table.options.reference_prefix or ""
-        return (
-            any(each.is_state for each in verdict.statuses)
-            and not self.first_pass.statuses.states_return(row.status)
-            and not sale_named(row.about.reference, row.sale, prefix)
-        )
 
     def _add(self, order: Order, role: Role, rows: Sequence[ImportRow]) -> None:
         """Add the quantities of one line to an order. Raises InvalidRequest or NothingToDo."""
@@ -183,17 +166,13 @@ class OrderImport(Import):
             return
         parts = {}
         for row in rows:
-            try:
+            with suppress(NothingToDo):
                 row = self._converted(row)
-            except NothingToDo:
-                continue
-            parts[row.column] = replace(row, quantity=abs(row.quantity))
+                parts[row.column] = replace(row, quantity=abs(row.quantity))
         found: dict[Role, ImportRow | None] = {role: parts.get("")}
         ordered, returned = parts.get(""), parts.get("returned_quantity")
-        if role == "return" and self.first_pass.statuses.counts_returns(rows[0].status):
+        if role == "return" and self.statuses.judge(rows[0]).line.counts_returns:
             found = {role: returned}
-        elif role == "return":
-            found = {role: returned or ordered}
         elif role == "sold":
             cancelled = parts.get("cancelled_quantity")
             found |= {"return": returned, "cancelled": cancelled}
@@ -220,7 +199,7 @@ class OrderImport(Import):
             if verdict.role != "cancelled" or choice == "once":
                 # A line that inherits several statuses from one column may have any of them.
                 is_mixed = len({at.column for at in verdict.statuses}) < len(verdict.statuses)
-                stage = row.line if is_mixed else self.first_pass.statuses.stage_of(verdict)
+                stage = row.line if is_mixed else self.statuses.stage_of(verdict)
                 items.setdefault((verdict.role, row.sku), {}).setdefault(stage, []).append(row)
         repeated: set[ImportRow] = set()
         for (_, sku), stages in items.items():
@@ -237,40 +216,28 @@ class OrderImport(Import):
             self.tally.ignore(line, "repeating a line under another status")
         order.drop(repeated)
 
-    def _find_return_lines(self, order: Order, verdict: Verdict) -> None:
-        """Tell lines that are returns from lines that were sold and have come back."""
-        sold = {row.sku for row in order.of("sold")}
-        rows = [row for row in order.of("returned") if row.sku in sold or row.sale]
-        unsure = [row.line for row in rows if not row.sale]
-        if unsure and not verdict.cause.is_answered:
-            text = (
-                f"order {order.reference!r} lists an item both as sold and as "
-                f"{verdict.cause.name!r}, which may or may not be the same units"
-            )
-            labels = {"return": "subtract the returned units", "cancel": "sell the others in full"}
-            self.ask(order, unsure, status_question(verdict.cause, text, **labels))
-        elif rows:
-            order.drop(set(rows))
-            order.rows.setdefault("return", []).extend(rows)
-
-    def _find_cancelling_lines(self, order: Order, causes: Mapping[int, Status]) -> None:
-        """Ask about the cancelled lines that may undo a sale in another line."""
-        sold, prefix = units_of(order.of("sold")), self._table.options.reference_prefix or ""
-        cancelled = units_of(order.of("cancelled"))
-        for row in order.of("cancelled"):
-            if (cause := causes.get(row.line)) is None:
-                continue
-            key, has_sale = (row.sku, row.location), sale_named(order.reference, row.sale, prefix)
-            is_log = self._table.options.repeated_lines == "once"
-            if (sold[key] and (is_log or sold[key] == cancelled[key])) or (
-                is_cancellation(cause.name) and (sold[key] or has_sale)
-            ):
+    def _find_undoing_lines(self, order: Order, verdicts: Mapping[int, Verdict]) -> None:
+        """Find the returned or cancelled lines that may undo a sale in another line."""
+        sold, cancelled = units_of(order.of("sold")), units_of(order.of("cancelled"))
+        skus, is_log = by_sku(sold), self._table.options.repeated_lines == "once"
+        labels = {"return": "subtract its units", "cancel": "sell the others in full"}
+        returns = [row for row in order.of("returned") if row.sku in skus or row.sale]
+        unsure = [row for row in returns if not row.sale]
+        for row in [at for at in order.of("cancelled") if verdicts[at.line].role == "cancelled"]:
+            key, is_type = key_of(row), is_cancellation(verdicts[row.line].cause.name)
+            is_beside_sale = sold[key] and (is_type or is_log or sold[key] == cancelled[key])
+            if is_beside_sale or (is_type and order.sale_of(row)):
+                unsure.append(row)
+        for row in unsure:
+            if not (cause := verdicts[row.line].cause).is_answered:
                 text = (
                     f"cannot tell whether the line of order {order.reference!r} with the status "
                     f"{cause.name!r} takes back units that another line has sold"
                 )
-                labels = {"return": "subtract its units", "cancel": "sell the others in full"}
                 self.ask(order, [row.line], status_question(cause, text, **labels))
+        if returns:
+            order.drop(set(returns))
+            order.rows.setdefault("return", []).extend(returns)
 
     def _is_item(self, row: ImportRow) -> bool:
         return self._names.items.get(row.sku) is not None
@@ -283,7 +250,7 @@ class OrderImport(Import):
         if not is_total(row.sku):
             return self._is_charge(row)
         # A line that has only a quantity gets this label too, but may have lost its SKU instead.
-        is_supplied = row.sku == "Total" and self.first_pass.statuses.continues(row.status)
+        is_supplied = row.sku == "Total" and self.statuses.judge(row).line.place == "continuation"
         if is_supplied or not (self._is_charge(row) or row.sku.casefold() in TOTALS):
             return row.quantity in (_sum_of(order), *self._totals)
         return True
@@ -291,8 +258,7 @@ class OrderImport(Import):
     @cached_property
     def _totals(self) -> tuple[int, int]:
         """The total quantity of all lines, and that of the sold ones."""
-        peek = self.first_pass.statuses.peek
-        sold = (row for row in self._spool if peek(row.about.reference, row.status).role == "sold")
+        sold = (row for row in self._spool if self.statuses.judge(row).role == "sold")
         return _sum_of(self._spool), _sum_of(sold)
 
     # --- outcomes -------------------------------------------------------------------------------
@@ -338,13 +304,14 @@ class OrderImport(Import):
             self.reject_order(order)
         return len(tally.rejected) == count
 
-    def simulate_plan(self, order: Order, plan: Plan) -> None:
-        """Add a plan to the preview. Reject the order if stock is short."""
-        if shortages := self.preview.simulate(plan.sale):
-            self.reject_shortages(plan.sale, shortages)
-            self.reject_order(order)
-        elif plan.back:
-            self.preview.simulate(moved_back(plan))
+    def simulate_plans(self, plans: Iterable[tuple[Order, Plan]]) -> None:
+        """Add plans to the preview. Reject the orders for which stock is short."""
+        for order, plan in plans:
+            if shortages := self.preview.simulate(plan.sale):
+                self.reject_shortages(plan.sale, shortages)
+                self.reject_order(order)
+            elif plan.back:
+                self.preview.simulate(moved_back(plan))
 
     def note_seq(self, seq: int) -> None:
         self._seq = max(self._seq, seq)
@@ -367,9 +334,7 @@ class OrderImport(Import):
 
     def sale(self, rows: Sequence[ImportRow], key: str | None) -> Call[Accepted]:
         """Build the command that sells the rows of one order."""
-        times = [row.about.occurred_at_us for row in rows if row.about.occurred]
-        note = note_of_import(self.import_id)
-        common = Metadata(note=note, occurred=min([at for at in times if at], default=None))
+        common = Metadata(note=note_of_import(self.import_id), occurred=_time_of(rows))
         if any(row.about.note for row in rows):  # An undo finds the command by its note.
             rows = [replace(row, about=self._marked(row.about)) for row in rows]
         operations = [operation for operation, _ in self.kind.ops(rows, common)]
@@ -393,7 +358,7 @@ class OrderImport(Import):
             if seq is None:
                 lines = tuple([LineRow(each.key[0], each.quantity) for each in group])
                 operations.append(Receive(lines, group[0].location, about))
-            elif group[0].is_rest and uses[seq] == 1 and location is None:
+            elif seq in plan.exhausted and uses[seq] == 1 and location is None:
                 operations.append(Reverse(seq, about))  # Servers of every release know this.
             else:
                 lines = tuple([LineRow(at.key[0], at.quantity, at.key[1]) for at in group])
@@ -457,6 +422,10 @@ def _repeated_question(order: Order, sku: str, is_comparable: bool) -> Question:
         return Question("repeated_line", "location", text, (add,))
     once = answer("count the units once, as in a log of status changes", repeated_lines="once")
     return Question("repeated_line", "", f"{text}, which may be the same units", (once, add))
+
+
+def _time_of(rows: Iterable[ImportRow]) -> int | None:
+    return min(filter(None, [row.about.occurred_at_us for row in rows]), default=None)
 
 
 def _sum_of(rows: Iterable[ImportRow]) -> int:

@@ -7,16 +7,13 @@ earlier releases have booked.
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import suppress
-from datetime import datetime
 from functools import partial
 from hashlib import sha256
 from sys import intern
-from typing import Any, NamedTuple
-
-from attrs import Factory, define
+from typing import Any
 
 from distinv.api import paging, query_builders
 from distinv.api.arguments import time_us_of
@@ -27,20 +24,16 @@ from distinv.files.booking.import_history import (
     import_in_note,
     import_of,
     undo_reference,
+    with_restoring,
 )
 from distinv.files.checking.preview import Key
+from distinv.files.orders.balance import Balance, Movement, Part, after_undo
 from distinv.files.orders.days import day_in
-from distinv.files.reversal_totals import ReversalTotals
-from distinv.inventory.protocol.history import (
-    KIND_NAMES,
-    SALE_KINDS,
-    Effect,
-    Kind,
-    Reversed,
-)
-from distinv.inventory.protocol.queries import HistoryRow
+from distinv.inventory.protocol.commands import Metadata
+from distinv.inventory.protocol.compatibility import effects_of
+from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS, PartlyReversed, Reversed
 from distinv.inventory.protocol.rules import LIMITS, is_text
-from distinv.model import LedgerEntry, Page
+from distinv.model import LedgerEntry, Page, Reservation
 
 AMENDED = "order changed"
 """Start of the note of a sale or a reversal that changes the lines of an order."""
@@ -52,76 +45,8 @@ _NUMBER = re.compile(r"(#?)([0-9]+)((?:\.0)?)")
 """Matches a reference in the forms between which spreadsheets and other programs convert."""
 _RECENT_ENTRIES = 200
 _FORMS_MAX = 3
+_OPEN = ("waiting", "held", "committed")
 _SALES = [KIND_NAMES[kind] for kind in SALE_KINDS]
-
-
-@define
-class Booked:
-    """The balance of one order: what is sold, open and back, excluding what was undone."""
-
-    sales: dict[int, Counter[Key]] = Factory(dict)
-    """The units of each sale, by seq."""
-    open: Counter[str] = Factory(Counter)
-    """Units of each SKU that open reservations will sell."""
-    amended: Counter[Key] = Factory(Counter)
-    """Units that were taken back because the order had changed, or were cancelled and resold."""
-    is_extended: bool = False
-    """Whether a sale has added to the order because it had changed."""
-    back: Counter[str] = Factory(Counter)
-    """Units of each SKU that were returned or cancelled."""
-    cancelled: Counter[Key] = Factory(Counter)
-    """The part of `back` that an import has cancelled. These goods never left."""
-    elsewhere: Counter[str] = Factory(Counter)
-    """Units of each SKU that came back under other references. See `load_reversals`."""
-    return_times: set[int | None] = Factory(set)
-    """The `occurred_at` of the returns."""
-    reversible: dict[int, Counter[Key]] = Factory(dict)
-    """Units that can still be reversed, by the seq of a sale or of the undo of a return."""
-    times: set[int | None] = Factory(set)
-    """The `occurred_at` of the sales."""
-    days: set[str] = Factory(set)
-    imported: set[int] = Factory(set)
-    """Seqs of the sales that an import has booked. Any other command may cover several orders."""
-
-
-class _Comeback(NamedTuple):
-    seq: int
-    reversed_seq: int
-    """Seq of the command that this one reverses, or 0 if the goods were simply received."""
-    units: Counter[Key]
-    is_amendment: bool
-    reference: str
-    occurred_us: int | None
-    reason: str | None
-    import_id: str
-    effect: int = 0
-    """Index of the reversal among the effects of its command."""
-
-    @property
-    def is_cancellation(self) -> bool:
-        return bool(self.import_id) and self.reason == "correction" and not self.is_amendment
-
-
-@define
-class _Sale:
-    units: Counter[Key]
-    occurred_us: int | None
-    day: str
-    import_id: str
-    is_extension: bool
-
-
-@define
-class _Entries:
-    """The ledger entries with one reference. Tuples save memory when a large file is repeated."""
-
-    sales: dict[int, _Sale] = Factory(dict)
-    comebacks: tuple[_Comeback, ...] = ()
-    stamps: tuple[tuple[int, datetime], ...] = ()
-    """Seq and time of each command. With partitions, a seq alone does not identify a command."""
-
-    def units(self, seq: int) -> Counter[Key]:
-        return self.sales[seq].units if seq in self.sales else Counter()
 
 
 def order_key(reference: str, state: Iterable[object] = ()) -> str:
@@ -136,32 +61,22 @@ def order_key(reference: str, state: Iterable[object] = ()) -> str:
 class OrderLedger:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._entries: dict[str, _Entries] = {}
-        self._totals = ReversalTotals()
-        self._exhausted: dict[int, dict[Key, int] | None] = {}
-        self._undone: dict[int, dict[int, Counter[Key]]] = {}
-        """Units of each command that an undo has reversed, by the seq of the undo."""
-        self._void: set[int] = set()
-        """Seqs of the commands of which an undo has left nothing."""
-        self._undos: dict[int, str] = {}
-        """The import that each command of an undo takes back."""
+        self._entries: dict[str, list[Movement]] = {}
+        self._commands: dict[int, list[Movement]] = {}
+        """The sales and reversals of the commands that have been read from the history."""
+        self._reversals: dict[int, list[Movement]] = {}
+        """The reversals among them, by the seq that they reverse."""
         self._imports: set[str] = set()
         """Ids of the imports that have been found, but not yet checked for an undo."""
         self._undone_imports: set[str] = set()
         self._cancellations: dict[str, set[str]] = {}
         """The imports that have recorded an unsold order as cancelled, by reference."""
-        self._unread: dict[int, set[str]] = {}
-        """Commands whose entries do not say enough, and their references."""
-        self._reversals: dict[int, list[_Comeback]] = {}
-        """The reversals that `load_reversals` has found, by the seq that they reverse."""
-        self._reversal_seqs: set[int] = set()
-        self._withdrawn: dict[int, set[str]] = {}
-        """SKUs of each sale that its import had taken back itself, before it was undone."""
         self._forms: list[tuple[str, int, str]] = []
         """The ways in which recent sales write their numbers: prefix, padded width and suffix."""
-        self._is_archived = False
+        self._archived_to = 0
         self._begins_us: int | None = None
-        self._open: dict[str, Counter[str]] = {}
+        self.reservations: dict[str, dict[int, Reservation]] = {}
+        """The open reservations of each order. If there is an archive, also the ended ones."""
         self._keys: dict[Key, Key] = {}
         """One shared copy of each level's key."""
 
@@ -171,10 +86,9 @@ class OrderLedger:
         """Read the entries with these references."""
         backend = self._backend
         first = await backend.query_page(lambda at: query_builders.ledger(after=at, limit=1), None)
-        self._is_archived = first.archived_to > 0
-        for entry in () if backend.is_partitioned else first:
-            self._begins_us = time_us_of(entry.at)
+        self._archived_to = first.archived_to
         if not backend.is_partitioned:
+            self._begins_us = min([time_us_of(entry.at) for entry in first], default=None)
             latest = query_builders.ledger(limit=_RECENT_ENTRIES, newest_first=True)
             sales = [at for at in await backend.query(latest) if at.kind in _SALES]
             numbers = filter(None, [_NUMBER.fullmatch(at.reference or "") for at in sales])
@@ -184,14 +98,13 @@ class OrderLedger:
         # In this sequence, a reservation that is fulfilled meanwhile is not missed by both.
         await self._load_reservations(references)
         await self._load_entries(references, first.as_of - first.archived_to)
-        await self._load_withdrawn()
-        # A return may have been reversed by hand, and so without the order's reference.
+        # Other references may have reversed a return, or what an undo has left of a sale.
         await self.load_reversals(
-            (each.seq, sku)
+            (min(each.target or each.seq, found[0].seq), sku)
             for found in self._entries.values()
-            for each in found.comebacks
-            for sku, _ in each.units or found.units(each.reversed_seq)
-            if each.reversed_seq
+            for each in found
+            if each.kind != "sale" or each.import_id in self._undone_imports
+            for sku, _ in each.deltas
         )
 
     async def _load_entries(self, references: Collection[str], commands: int) -> None:
@@ -199,145 +112,113 @@ class OrderLedger:
         pages = len(references) // LOOKUPS_PER_PAGE
         if pages and commands <= pages * LIMITS.page_rows:
             async for page in self._pages(query_builders.ledger):
-                self._add([each for each in page if each.reference in references])
+                await self._add([each for each in page if each.reference in references])
                 if page.next is None:
-                    await self._complete()
-                    return
+                    return await self._load_undos()
                 if not (pages := pages - 1):
                     break
-        await self.refresh(references)
-
-    async def _load_withdrawn(self) -> None:
-        """Find the sales of undone imports that left nothing for the undo to reverse."""
-        sales = [
-            (seq, sku, sale.import_id, sale.units)
-            for found in self._entries.values()
-            for seq, sale in found.sales.items()
-            if sale.import_id in self._undone_imports
-            for sku in by_sku(sale.units).keys() - self._undone_skus(seq, None)
-        ]
-        await self.load_reversals([(seq, sku) for seq, sku, _, _ in sales])
-        for seq, sku, import_id, units in sales:
-            own = [at for at in self._reversals.get(seq, ()) if at.import_id == import_id]
-            if any(by_sku(at.units)[sku] for at in own) and not by_sku(self._left(seq, units))[sku]:
-                self._withdrawn.setdefault(seq, set()).add(sku)
+        return await self.refresh(references)
 
     async def _load_reservations(self, references: Collection[str], **only: str) -> None:
-        found: dict[int, Any] = {}
-        for state in ("waiting", "held", "committed"):
+        listing = query_builders.list_reservations
+        for state in [None] if self._archived_to else _OPEN:
             with suppress(InvalidRequest, VersionMismatch):  # Older servers have no backorders.
-                async for page in self._pages(
-                    query_builders.list_reservations, state=state, **only
-                ):
-                    found |= {at.id: at for at in page if at.reference in references}
-        for each in found.values():
-            for line in each.lines:
-                self._open.setdefault(each.reference, Counter())[line.sku] += line.quantity
+                async for page in self._pages(listing, state=state, **only):
+                    for each in [each for each in page if each.reference in references]:
+                        self.reservations.setdefault(each.reference, {})[each.id] = each
 
     async def load_reversals(self, sales: Iterable[tuple[int, str]]) -> None:
         """Find the reversals, under any reference, of the sales with these seqs and SKUs."""
-        seqs: set[int] = set()
         for sku, since in {sku: seq for seq, sku in sorted(sales, reverse=True)}.items():
-            async for page in self._pages(query_builders.ledger, sku=sku, since=since):
-                seqs |= {each.seq for each in page if each.kind == "reverse"}
-        seqs -= self._reversal_seqs
-        self._reversal_seqs |= seqs
-        for seq in sorted(seqs):
-            for row in (await self._backend.query(query_builders.command_at(seq))).rows:
-                self._imports.update(filter(None, [import_of(row)]))
-                for at, effect, subject in self._totals.read(row):
-                    if not effect.about.reference.startswith(undo_reference("")):
-                        comeback = _comeback(seq, at, subject.seq, effect)
-                        self._reversals.setdefault(subject.seq, []).append(comeback)
-        await self._complete()
+            await self._read_reversals(sku=sku, since=max(since, self._archived_to + 1))
+        await self._load_undos()
+
+    async def _load_undos(self) -> None:
+        while self._imports:
+            import_id = self._imports.pop()
+            if import_id and await self._read_reversals(reference=undo_reference(import_id)):
+                self._undone_imports.add(import_id)
+
+    async def _read_reversals(self, **filters: Any) -> bool:
+        """Read the reversals among some ledger entries. Return whether there are any entries."""
+        found = False
+        if not self._backend.is_partitioned:
+            async for page in self._pages(query_builders.ledger, **filters):
+                found |= bool(page)
+                for seq in [each.seq for each in page if each.kind == "reverse"]:
+                    await self._read_command(seq)
+        return found
 
     async def refresh(self, references: Iterable[str]) -> None:
         """Read the entries with these references again."""
         for reference in references:
             if not is_text(reference, LIMITS.reference_chars, 1):
                 continue  # Nothing can be booked under it, and the query would be rejected.
-            if self._open.pop(reference, None):
+            if self.reservations.pop(reference, None):
                 await self._load_reservations([reference], reference=reference)
             self._entries.pop(reference, None)
             async for page in self._pages(query_builders.ledger, reference=reference):
-                self._add(page)
-        await self._complete()
+                await self._add(page)
+        await self._load_undos()
 
     def _pages(self, listing: Any, **filters: Any) -> AsyncIterator[Page[Any]]:
         return paging.pages(self._backend, partial(listing, **filters))
 
-    def _add(self, entries: Iterable[LedgerEntry]) -> None:
-        has_history = not self._backend.is_partitioned
+    async def _add(self, entries: Iterable[LedgerEntry]) -> None:
         for each in entries:
-            seq, key, note = each.seq, (each.sku, each.location), each.note or ""
+            name, note, key = each.reference or "", each.note or "", (each.sku, each.location)
             import_id, is_sale = import_in_note(note), each.kind in _SALES
-            if each.kind == "adjust" and note.startswith(CANCELLED) and each.reference:
-                self._cancellations.setdefault(each.reference, set()).add(import_id)
-                self._imports.update([import_id] if has_history else ())
+            self._imports.add(import_id)
+            if each.kind == "adjust" and note.startswith(CANCELLED):
+                self._cancellations.setdefault(name, set()).add(import_id)
             is_return = each.reason == "returned" or (import_id and each.reason == "correction")
             if not (is_sale or each.kind == "reverse" or (each.kind == "receive" and is_return)):
                 continue
-            assert each.reference is not None
-            if (found := self._entries.get(each.reference)) is None:
-                found = self._entries[each.reference] = _Entries()
-            found.stamps = tuple({*found.stamps, (seq, each.at)})
-            occurred_us = None if each.occurred_at is None else time_us_of(each.occurred_at)
-            if is_sale:
-                if seq not in found.sales:
-                    marks = intern(day_in(note)), intern(import_id), note.startswith(AMENDED)
-                    found.sales[seq] = _Sale(Counter(), occurred_us, *marks)
-                found.sales[seq].units[self._keys.setdefault(key, key)] -= each.delta
-            elif each.kind == "receive" or not has_history:
-                units = +Counter({key: each.delta})
-                about = note.startswith(AMENDED), each.reference, occurred_us, each.reason
-                found.comebacks += (_Comeback(seq, 0, units, *about, import_id),)
-            if has_history and import_id:
-                self._imports.add(import_id)
-            # Earlier releases named the import only in the key if the rows had their own notes.
-            if has_history and (each.kind == "reverse" or (note and not import_id)):
-                self._unread.setdefault(seq, set()).add(each.reference)
+            found, stamp = self._entries.setdefault(name, []), (each.seq, time_us_of(each.at))
+            if each.kind == "reverse" and not self._backend.is_partitioned:
+                read = await self._read_command(each.seq)
+                own = [at for at in read if at.target and at.reference == name]
+                found += [at for at in own if at not in found]
+                continue
+            last = found[-1] if is_sale and found and found[-1].kind == "sale" else None
+            if last is None or (last.seq, last.time_us) != stamp:
+                occurred = None if each.occurred_at is None else time_us_of(each.occurred_at)
+                about = Metadata(each.reason, name, note, occurred)
+                found.append(last := _movement(*stamp, about, import_id, is_sale=is_sale))
+                last.is_parcel = each.kind == "fulfill" and not import_id
+                # Earlier releases named the import only in the key if the rows had their own notes.
+                if note and not import_id and not self._backend.is_partitioned:
+                    for same in await self._read_command(each.seq):
+                        last.import_id = same.import_id
+            last.deltas[self._keys.setdefault(key, key)] += each.delta
 
-    async def _complete(self) -> None:
-        """Read from the history which commands have been reversed, and by how much."""
-        unread, self._unread = self._unread, {}
-        for seq, references in sorted(unread.items()):
-            for row in (await self._backend.query(query_builders.command_at(seq))).rows:
-                self._read_command(row, references)
-        imports, self._imports = self._imports, set()
-        for import_id in sorted(imports):
-            seqs: set[int] = set()
-            reference = undo_reference(import_id)
-            async for page in self._pages(query_builders.ledger, reference=reference):
-                seqs |= {each.seq for each in page if each.kind == "reverse"}
-                self._undone_imports.update([import_id] if page else ())
-            for seq in sorted(seqs - self._undos.keys()):
-                self._undos[seq] = import_id
-                for row in (await self._backend.query(query_builders.command_at(seq))).rows:
-                    self._read_undo(row)
-
-    def _read_command(self, row: HistoryRow, references: Collection[str]) -> None:
-        if import_id := import_of(row):
-            self._imports.add(import_id)
-            for reference in references:
-                if sale := self._entries[reference].sales.get(row.seq):
-                    sale.import_id = import_id
-        for at, effect, subject in self._totals.read(row):
-            # A decrease reverses a delivery whose number is the same as the order's.
-            if effect.about.reference in references and all(by.delta >= 0 for by in effect.lines):
-                found = self._entries[effect.about.reference]
-                found.comebacks += (_comeback(row.seq, at, subject.seq, effect),)
-
-    def _read_undo(self, row: HistoryRow) -> None:
-        for _, effect, subject in self._totals.read(row):
-            undone = self._undone.setdefault(subject.seq, {})
-            undone[row.seq] = undone.get(row.seq, Counter()) + _units_of(effect)
-            if isinstance(subject, Reversed):
-                self._void.add(subject.seq)
+    async def _read_command(self, seq: int) -> list[Movement]:
+        """Read a command and those that it reverses, which its ledger entries do not name."""
+        if seq in self._commands or seq <= self._archived_to:
+            return self._commands.get(seq, [])
+        found = self._commands[seq] = []
+        for row in (await self._backend.query(query_builders.command_at(seq))).rows:
+            self._imports.add(import_id := import_of(row))
+            for effect, restores in with_restoring(effects_of(row)):
+                subject, is_sale = effect.subject, effect.kind in SALE_KINDS
+                each = _movement(seq, row.time_us, effect.about, import_id, is_sale=is_sale)
+                for line in effect.lines:
+                    each.deltas[line.sku, line.location] += line.delta
+                if isinstance(subject, PartlyReversed):
+                    each.totals = Counter({at[:2]: abs(at[2]) for at in sorted(subject.lines)})
+                if isinstance(subject, Reversed | PartlyReversed) and effect.lines:
+                    each.target, each.restores = subject.seq, restores
+                    self._reversals.setdefault(subject.seq, []).append(each)
+                if each.target or is_sale:
+                    found.append(each)
+        for target in [each.target for each in found if each.kind != "undo"]:
+            await self._read_command(target)
+        return found
 
     # --- results --------------------------------------------------------------------------------
 
     def has(self, reference: str) -> bool:
-        return reference in self._entries or reference in self._open
+        return reference in self._entries or reference in self.reservations
 
     def is_cancelled(self, reference: str) -> bool:
         """Return whether an import has found the order cancelled before any had sold it."""
@@ -356,179 +237,86 @@ class OrderLedger:
 
     def has_only_sale(self, reference: str, units: Counter[Key], when: tuple[object, str]) -> bool:
         """Return whether exactly this sale, and nothing else, has been booked for an order."""
-        found = self._entries.get(reference)
-        if found is None or len(found.stamps) != 1 or found.comebacks:
+        if len(found := self._entries.get(reference, [])) != 1 or found[0].seq in self._reversals:
             return False
-        return any(
-            sold.units.items() == units.items()
-            and (sold.occurred_us, sold.day) == when
-            and seq not in self._undone
-            and seq not in self._withdrawn
-            for seq, sold in found.sales.items()
-        )
+        return -found[0].deltas == units and (found[0].occurred_us, found[0].day) == when
 
-    def sales_of(self, import_id: str, references: Iterable[str]) -> set[int]:
-        """Return the seqs of the sales with these references that an import has booked."""
-        found = [self._entries[each].sales for each in references if each in self._entries]
-        return {seq for sales in found for seq, at in sales.items() if at.import_id == import_id}
-
-    def may_be_archived(self, reference: str, occurred_us: int | None) -> bool:
-        """Return whether the archived history could contain a part of an order."""
+    def may_be_archived(self, occurred_us: int | None) -> bool:
+        """Return whether the archived history could contain an event of this time."""
         is_later = occurred_us is not None and occurred_us > (self._begins_us or occurred_us)
-        found = self._entries.get(reference)
-        # Any sale may be a later parcel, except the one with which an import began the order.
-        first = next(iter(found.sales.values()), None) if found else None
-        is_whole = first and first.import_id and not first.is_extension
-        return self._is_archived and not is_later and not is_whole
+        return self._archived_to > 0 and not is_later
 
     def next_key(self, reference: str) -> str:
-        found = self._entries.get(reference) or _Entries()
-        seqs = {seq for seq, _ in found.stamps} | {each.reversed_seq for each in found.comebacks}
-        undos = sorted([undo for seq in seqs for undo in self._undone.get(seq, ())])
-        undos += sorted([by for seq in seqs for by in self._totals.withdrawals(seq)])
-        stamps = sorted([(seq, time_us_of(at)) for seq, at in found.stamps])
-        return order_key(reference, [*stamps, *undos])
+        found = self._entries.get(reference, ())
+        seqs = {seq for each in found for seq in (each.seq, each.target)}
+        undos = [at.seq for seq in seqs for at in self._reversals.get(seq, ()) if at.kind == "undo"]
+        # With partitions, a seq alone does not identify a command.
+        stamps = sorted({(each.seq, each.time_us) for each in found})
+        return order_key(reference, [*stamps, *sorted(undos)])
 
-    def booked(self, reference: str) -> Booked:
-        found, booked = self._entries.get(reference), Booked()
-        booked.open.update(self._open.get(reference, ()))
-        if found is None:
-            return booked
-        imports = {seq: at.import_id for seq, at in found.sales.items() if at.import_id}
-        booked.imported = set(imports)
-        comebacks = [*found.comebacks, *self._elsewhere(reference, found.sales)]
-        comebacks = list(self._standing(sorted(comebacks, key=lambda each: each.seq), found))
-        void = {seq: self._undone_skus(seq, imports.get(seq)) for seq in found.sales}
-        for seq in found.sales:
-            sold = found.units(seq)
-            if any(
-                sold <= self._totals.of(seq, sold, (at + 1, 0)) for at in self._undone.get(seq, ())
-            ):
-                self._void.add(seq)
-        sale_of: dict[int, int] = {}
-        for each in comebacks:
-            sale = sale_of.get(each.reversed_seq, each.reversed_seq)
-            void.setdefault(sale, self._undone_skus(sale, None))
-            for undo in self._undone.get(each.seq, ()) if sale else ():
-                # The sale stays reversed, so the undo of its return is reversed in its place.
-                sale_of[undo] = sale
-                void[sale] |= self._undone_skus(undo, imports.get(sale, ""))
+    def balance(self, reference: str) -> Balance:
+        found, balance = self._entries.get(reference, []), Balance()
+        parts: list[Part] = []
+        rest: dict[Movement, Counter[Key]] = {}
+        for each in found:
+            if each in rest:
+                continue
+            if sales := [at for at in self._commands.get(each.target, ()) if -at.deltas]:
+                others = [part for sale in sales for part in self._follow(sale, reference, rest)]
+                parts += [at for at in others if at.movement in found and not at.is_out]
+            elif each.kind == "sale" or not -each.deltas:  # A delivery may have the same number.
+                parts += self._follow(each, reference, rest)
+        balance.add(reference, parts)
+        sales, shipped = [each for each in found if each.kind == "sale"], Counter[Key]()
+        for reservation in self.reservations.get(reference, {}).values():
+            for line in reservation.fulfilled:
+                shipped[line.sku, line.location or ""] += line.quantity
+            for line in reservation.lines if reservation.state in _OPEN else ():
+                balance.open[line.sku] += line.quantity
+        # Any sale may be a later parcel, except the one with which an import began the order.
+        is_continued = sales and sales[0].is_amendment
+        if self._archived_to and (is_continued or not (sales and sales[0].import_id)):
+            is_cut = (
+                shipped - sum([-each.deltas for each in sales], Counter[Key]())
+                or any(0 < each.target <= self._archived_to and +each.deltas for each in found)
+                or (is_continued and reference not in self.reservations)
+            )
+            balance.history = "cut" if is_cut else "unsure"
+        return balance
 
-        def kept(sale: int, units: Counter[Key]) -> Counter[Key]:
-            levels = () if sale in self._void else units.items()
-            return Counter({key: each for key, each in levels if key[0] not in void[sale]})
+    def _follow(self, first: Movement, name: str, rest: dict[Movement, Counter[Key]]) -> list[Part]:
+        """Apply all later reversals to a movement of an order, and return the parts in effect.
 
-        for seq, entry in found.sales.items():
-            if units := kept(seq, entry.units):
-                booked.sales[seq] = units
-                booked.reversible[seq] = self._left(seq, units)
-                booked.is_extended |= entry.is_extension
-                booked.times.add(entry.occurred_us)
-                booked.days.update([] if entry.is_extension and not entry.day else [entry.day])
-        resales = {at: +units for at, units in booked.sales.items() if found.sales[at].is_extension}
-        for each in comebacks:
-            units = kept(sale := sale_of.get(each.reversed_seq, each.reversed_seq), each.units)
-            if each.reversed_seq != sale:
-                booked.reversible[each.reversed_seq] -= units
-            for undo, undone in self._undone.get(each.seq, {}).items():
-                if sale:
-                    booked.reversible.setdefault(undo, Counter()).update(units & undone)
-                units -= undone
-            if each.reference == reference and each.is_cancellation:
-                for seq in sorted([seq for seq in resales if seq > each.seq]):
-                    reinstated = units & resales[seq]
-                    resales[seq] -= reinstated
-                    units -= reinstated
-                    booked.amended += reinstated
-                booked.cancelled += units
-            if each.reference != reference:
-                booked.elsewhere += by_sku(units)
-            elif each.is_amendment:
-                booked.amended += units
-            elif units:
-                booked.back += by_sku(units)
-                booked.return_times.add(each.occurred_us)
-        return booked
-
-    def _standing(self, comebacks: Iterable[_Comeback], found: _Entries) -> Iterator[_Comeback]:
-        """Yield the comebacks with the units that have not been withdrawn."""
-        totals, taken = self._totals, defaultdict[int, Counter[Key]](Counter)
-        for each in comebacks:
-            units, sale = each.units, each.reversed_seq
-            if not units and (sold := found.units(sale)):  # The goods were not restocked.
-                units = totals.of(sale, sold, (each.seq, each.effect + 1))
-                units -= totals.of(sale, sold, (each.seq, each.effect))
-            if totals.withdrawals(each.seq):
-                earlier = taken[each.seq]
-                share = totals.of(each.seq, units + earlier, is_sale=False) - earlier
-                earlier.update(share)
-                units = units - share
-            yield each._replace(units=units)
-
-    def _elsewhere(self, reference: str, sales: Iterable[int]) -> Iterator[_Comeback]:
-        """Yield the reversals under other references, also those that repeat an undone one."""
-        sources = [(seq, "") for seq in sales]
-        for seq, name in sources:
-            for each in self._reversals.get(seq, ()):
-                if name and each.reference not in (name, reference) and self._is_shared(seq, each):
-                    continue
-                undos = [(undo, each.reference) for undo in self._undone.get(each.seq, ())]
-                sources += [undo for undo in undos if undo not in sources]
-                if each.reference != reference:
-                    yield each
-
-    def _is_shared(self, undo: int, reversal: _Comeback) -> bool:
-        """Return whether an undo has reversed several commands at the levels of its reversal."""
-        return (
-            sum([bool(at[undo] & reversal.units) for at in self._undone.values() if undo in at]) > 1
-        )
-
-    def _undone_skus(self, seq: int, import_id: str | None) -> set[str]:
-        """Return the SKUs of a command that the undo of an import, or any undo, has reversed."""
-        undos = self._undone.get(seq, {}).items()
-        return self._withdrawn.get(seq, set()) | {
-            sku for at, units in undos if import_id in (None, self._undos[at]) for sku, _ in units
-        }
-
-    def _left(self, seq: int, units: Counter[Key]) -> Counter[Key]:
-        if (most := self._exhausted.get(seq, {})) is None:
-            return Counter()
-        return (units - self._totals.of(seq, units)) & Counter({**units, **most})
-
-    def note_exhausted(self, seq: int, left: dict[Key, int] | None) -> None:
-        """Record that the servers would reverse only `left` of a sale, or nothing if it is None.
-
-        A reversal with a reference of its own is not among the order's entries.
+        `rest` has the changes of each reversal that no part accounts for yet.
         """
-        self._exhausted[seq] = left and {**(self._exhausted.get(seq) or {}), **left}
+        parts = [Part(first, bool(-first.deltas), -first.deltas or +first.deltas)]
+        reversals = [*self._reversals.get(first.seq, ())]
+        for each in reversals:
+            reversals += [at for at in self._reversals.get(each.seq, ()) if at not in reversals]
+        for each in sorted(reversals, key=lambda each: each.seq):
+            for part in [part for part in parts if part.movement.seq == each.target]:
+                if each.reference in ("", name) or not self._is_for_another(each, part):
+                    parts.append(part.reverse(each, rest.setdefault(each, each.deltas.copy())))
+        parts = [part for part in parts if not part.restores]
+        if not parts[0].is_out:
+            return [part for part in parts if not part.is_out]
+        if first.import_id in self._undone_imports or first.kind == "undo":
+            after_undo(parts[0], parts[1:])
+        return [part for part in parts if part.units]
+
+    def _is_for_another(self, reversal: Movement, part: Part) -> bool:
+        """Return whether a reversal concerns another order that shares a command with a part."""
+        shared = [at for at in self._commands.get(reversal.target, ()) if -at.deltas & part.units]
+        if part.parent and reversal.import_id:
+            return len(shared) > 1 and reversal.reference != part.parent.movement.reference
+        return reversal.reference in {at.reference for at in shared} - {part.movement.reference}
 
 
-def _comeback(seq: int, at: int, reversed_seq: int, effect: Effect) -> _Comeback:
-    about = effect.about
-    is_amendment = about.note.startswith(AMENDED)
-    occurred_us = about.occurred_at_us if about.occurred else None
-    return _Comeback(
-        seq,
-        reversed_seq,
-        _units_of(effect),
-        is_amendment,
-        about.reference,
-        occurred_us,
-        about.reason,
-        import_in_note(about.note),
-        at,
-    )
-
-
-def _units_of(effect: Effect) -> Counter[Key]:
-    units: Counter[Key] = Counter()
-    for line in effect.lines if effect.kind == Kind.REVERSE else ():
-        units[line.sku, line.location] += abs(line.delta)
-    return +units
-
-
-def by_sku(units: Counter[Key]) -> Counter[str]:
-    total: Counter[str] = Counter()
-    for (sku, _), each in units.items():
-        total[sku] += each
-    return total
+def _movement(
+    seq: int, time_us: int, about: Metadata, import_id: str, *, is_sale: bool
+) -> Movement:
+    kind: Any = "cancellation" if import_id and about.reason == "correction" else "return"
+    if is_sale or about.reference.startswith(undo_reference("")):
+        kind = "sale" if is_sale else "undo"
+    marks = intern(import_id), about.note.startswith(AMENDED), intern(day_in(about.note))
+    return Movement(seq, time_us, kind, about.reference, about.occurred_at_us, *marks)

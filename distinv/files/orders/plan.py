@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from itertools import product
 from typing import NamedTuple
 
@@ -16,14 +16,17 @@ from attrs import Factory, define
 from msgspec.structs import replace
 
 from distinv.files.checking.preview import Key
-from distinv.files.orders.days import day_in, may_be_same_day, with_day
-from distinv.files.orders.ledger import AMENDED, Booked, OrderLedger, by_sku
+from distinv.files.orders.balance import Balance, Movement, by_sku
+from distinv.files.orders.days import day_in, may_be_same_order, with_day
+from distinv.files.orders.ledger import AMENDED, OrderLedger
 from distinv.files.orders.statuses import Role, Status, status_question
 from distinv.files.questions import answer
 from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.model import MAIN, Question
 
+ORDERED: tuple[Role, ...] = ("sold", "cancelled", "returned", "skip")
+UNSOLD = "belonging to cancelled or unsold orders"
 _FURTHER = "; a further return needs a reference of its own"
 _REINSTATED = "in an earlier import; either this file is older, or the order has been reinstated"
 _OTHER_DAY = "was already booked with another date"
@@ -41,6 +44,7 @@ class Order:
     reference: str
     rows: dict[Role, list[ImportRow]]
     """The rows by role. All quantities are positive."""
+    prefix: str = ""
     occurred_us: int | None = None
     causes: dict[Role, Status] = Factory(dict)
     """The statuses, such as "failed", that contradict an earlier sale or return."""
@@ -57,10 +61,13 @@ class Order:
         self.rows = {role: rows for role, rows in kept.items() if rows}
 
     @property
+    def roles(self) -> set[Role | None]:
+        return {*self.rows, *[role for role, _ in self.emptied]}
+
+    @property
     def is_cancelled(self) -> bool:
         """Whether the order has cancelled or returned lines, and no sold ones."""
-        roles = {*self.rows, *[role for role, _ in self.emptied]}
-        return "sold" not in self.rows and not roles.isdisjoint(("cancelled", "returned"))
+        return "sold" not in self.rows and not self.roles.isdisjoint(("cancelled", "returned"))
 
     @property
     def lines(self) -> list[int]:
@@ -78,10 +85,12 @@ class Order:
         rows = [row for row in self.of("cancelled", "returned") if row.sku not in sold]
         return by_sku(units_of(rows + [row for row in self.of("return") if row.column and sold]))
 
-    def sales_named(self, prefix: str) -> list[str]:
+    def sale_of(self, row: ImportRow) -> str:
+        return sale_named(self.reference, row.sale, self.prefix)
+
+    def sales_named(self) -> list[str]:
         """Return the references of the other orders to which the returns may belong."""
-        names = {row.sale for row in self.rows.get("return", ())}
-        return sorted({sale_named(self.reference, name, prefix) for name in names} - {""})
+        return sorted({*map(self.sale_of, self.of("return"))} - {""})
 
 
 def sale_named(reference: str, stated: str, prefix: str) -> str:
@@ -106,8 +115,6 @@ class TakeBack(NamedTuple):
     """`amended`, or the role of the line."""
     row: ImportRow | None = None
     """The line of a return."""
-    is_rest: bool = False
-    """Whether the plan takes back all that is left of the sale."""
 
 
 @define
@@ -119,6 +126,8 @@ class Plan:
     question: Question | None = None
     ignored: dict[int, str] = Factory(dict)
     """The lines that need no command and never had one, each with the reason."""
+    exhausted: Set[int] = frozenset()
+    """Seqs of the sales of which the plan leaves nothing."""
     stays_back: bool = False
     """Whether the file lists the order as sold, although all of it has been taken back."""
 
@@ -134,18 +143,13 @@ class Planner:
     has_locations: bool
     """Whether the file names locations. If not, an earlier sale matches at any location."""
 
-    @property
-    def prefix(self) -> str:
-        return self.table.options.reference_prefix or ""
-
     def fill_in(self, order: Order) -> list[int]:
         """Give the order's emptied lines the units that were sold, and return those lines.
 
         Some shops, such as Amazon, set the quantity of a cancelled line to 0.
         """
-        kept = units_of(order.of("sold"))
-        ordered = units_of(order.of("sold", "cancelled", "returned", "skip"))
-        rest = self._sold(self.ledger.booked(order.reference), kept, ordered) - ordered
+        kept, ordered = units_of(order.of("sold")), units_of(order.of(*ORDERED))
+        rest = self._sold(self.ledger.balance(order.reference), kept, ordered) - ordered
         if order.is_cancelled and self.is_unknown(order):  # The question needs a line.
             rest.update({(row.sku, MAIN): 0 for _, row in order.emptied})
         is_bare, lines = not order.rows, []
@@ -163,54 +167,75 @@ class Planner:
                 lines.append(row.line)
         return lines
 
-    def is_new_sale(self, order: Order) -> bool:
-        """Return whether the order is simply to be sold. This shortcut is for speed."""
-        return (
-            order.rows.keys() == {"sold"}
-            and not self.ledger.has(order.reference)
-            and not self.ledger.is_cancelled(order.reference)
-            and not self.ledger.respellings(order.reference)
-            and not self.is_unknown(order)
-        )
+    def shortcut(self, order: Order) -> Plan | None:
+        """Quickly plan an order that is simply to be sold, or was simply sold before."""
+        ledger, name, rows = self.ledger, order.reference, order.of("sold")
+        if order.rows.keys() != {"sold"}:
+            return None
+        if ledger.has(name) or ledger.is_cancelled(name) or ledger.respellings(name):
+            when = order.occurred_us, day_in(rows[0].about.note)
+            return Plan() if ledger.has_only_sale(name, units_of(rows), when) else None
+        return None if self.is_unknown(order) else Plan(rows)
 
-    def is_replay(self, order: Order) -> bool:
-        """Return whether the order was simply sold before. This shortcut is for speed."""
-        rows = order.of("sold")
-        return order.rows.keys() == {"sold"} and self.ledger.has_only_sale(
-            order.reference, units_of(rows), (order.occurred_us, day_in(rows[0].about.note))
-        )
+    def is_unknown(self, order: Order, *, is_new: bool = False) -> bool:
+        """Return whether archived history could change what is to be booked for the order.
 
-    def is_unknown(self, order: Order) -> bool:
-        """Return whether archived history could change what is to be booked for the order."""
-        if not self.ledger.may_be_archived(order.reference, order.occurred_us):
+        `is_new` assumes the answer that an order was never booked if the ledger lacks it.
+        """
+        ledger, options, name = self.ledger, self.table.options, order.reference
+        if not ledger.may_be_archived(None) or (booked := ledger.balance(name)).history == "whole":
             return False
-        booked = self.ledger.booked(order.reference)
-        listed = by_sku(units := units_of(order.of("sold", "cancelled", "returned")))
-        if listed and (seen := by_sku(self._sold(booked, units, units)) + booked.open):
-            return not seen - booked.back <= listed <= seen
-        if self.table.options.archived_orders == "new":
+        is_new |= options.archived_orders == "new"
+        is_old = ledger.may_be_archived(order.occurred_us)
+        if "sold" not in order.rows and not order.is_cancelled:
+            # A return cannot be in the archive unless a part of its sale is.
+            sales = [*map(ledger.balance, order.sales_named())] or [booked]
+            is_left_out = options.unmatched_returns == "skip"
+            is_old &= any(at.history == "cut" if at.sales else not is_left_out for at in sales)
+            return is_old and not is_new and bool(order.back - booked.back)
+        units = units_of(order.of("returned", "cancelled" if order.is_cancelled else "sold"))
+        listed, seen = by_sku(units), by_sku(self._sold(booked, units, units)) + booked.open
+        if order.is_cancelled and booked.back and listed | seen <= booked.back:
             return False
-        if order.is_cancelled:
-            is_back = booked.back and listed <= booked.back
-            return not is_back and not self.ledger.is_cancelled(order.reference)
-        sales = order.sales_named(self.prefix) or [order.reference]
-        is_old = any(self.ledger.may_be_archived(name, None) for name in sales)
-        return bool(listed or (is_old and order.back - booked.back))
+        if booked.history == "cut" or not is_old:
+            return booked.history == "cut"
+        if seen or booked.back:
+            return not listed <= seen
+        if ledger.is_cancelled(name):
+            return False
+        if order.is_cancelled:  # Goods can be returned long after their sale.
+            return "returned" in order.roles or not (is_new or name in ledger.reservations)
+        return not is_new
 
-    def plan(self, order: Order, states: dict[str, Booked]) -> Plan:
+    def _plan_unknown(self, order: Order) -> Plan:
+        options = self.table.options
+        text = (
+            f"cannot tell whether order {order.reference!r} was booked before, because old history "
+            "has been archived; if it was, book any change or return by hand"
+        )
+        skip = answer("leave such orders out", archived_orders="skip")
+        new = answer("book the orders that the ledger does not have", archived_orders="new")
+        answers, choices = [skip, new], [options.archived_orders]
+        if self.is_unknown(order, is_new=True):
+            # Another option leaves this order out, so that the file's new orders can be booked.
+            other = "changed_orders" if self.ledger.has(order.reference) else "unmatched_returns"
+            answers = [answer(skip.label, **{other: "skip"})]
+            choices.append(getattr(options, other))
+        if "skip" in choices:
+            return _ignoring(order, "of orders that may be in the archived history")
+        subject = "" if new in answers else other
+        return Plan(question=Question("archived_order", subject, text, tuple(answers)))
+
+    def plan(self, order: Order, states: dict[str, Balance]) -> Plan:
         """Plan an order, and update `states`, which caches the ledger, as if it were applied."""
-        for name in (order.reference, *order.sales_named(self.prefix)):
+        for name in (order.reference, *order.sales_named()):
             if name not in states:
-                states[name] = self.ledger.booked(name)
+                states[name] = self.ledger.balance(name)
         booked, plan = states[order.reference], Plan()
         choice, is_begun = self.table.options.changed_orders, bool(booked.sales or booked.open)
         if self.is_unknown(order):
-            is_partial = is_begun and bool(order.of("sold", "cancelled", "returned"))
-            if self.table.options.archived_orders == "skip" or (is_partial and choice == "skip"):
-                return _ignoring(order, "of orders that may be in the archived history")
-            return Plan(question=_archived_question(order, is_partial=is_partial))
-        kept = units_of(order.of("sold"))
-        ordered = units_of(order.of("sold", "cancelled", "returned", "skip"))
+            return self._plan_unknown(order)
+        kept, ordered = units_of(order.of("sold")), units_of(order.of(*ORDERED))
         sold = self._sold(booked, kept, ordered)
         # A file may leave out the units that have come back, but not those that it lists as back.
         back = order.back
@@ -219,9 +244,8 @@ class Planner:
         differs = bool(surplus or kept - sold)
         # The file may hold another part of the order, if it agrees about the lines that both have.
         shared = Counter({key: each for key, each in sold.items() if key in ordered})
-        may_add = (
-            bool(sold) and differs and all(kept[at] <= sold[at] <= ordered[at] for at in shared)
-        )
+        agrees = all(kept[at] <= sold[at] <= ordered[at] for at in shared)
+        may_add = bool(sold) and differs and agrees
         if reinstated := self._reinstated(order, booked, sold):
             difference, may_add = f"had {self._listed(reinstated)} cancelled {_REINSTATED}", False
         elif may_add and choice == "add":
@@ -240,39 +264,37 @@ class Planner:
         if question := _contradiction(order, booked, sold - kept):
             return Plan(question=question)
         self._take_back(plan, booked, surplus, "amended")
-        plan.sale = _limited(order.of("sold"), _without(kept - sold + reinstated, booked.open))
+        due = _without(kept - sold + reinstated, booked.open)
+        plan.sale = [*_limited(order.of("sold"), due, is_begun)]
         booked.back -= by_sku(reinstated)
-        if is_begun:
-            plan.sale = [_amending(row) for row in plan.sale]
         if plan.sale:
             booked.reversible[0] = units_of(plan.sale)
         plan.stays_back = order.rows.keys() == {"sold"} and 0 < kept.total() <= booked.back.total()
         sold = (sold - surplus) | kept
-        self._plan_returns(plan, order, states, sold, ordered)
+        self._plan_returns(plan, order, states, sold)
         for each in [each for each in plan.back if each.cause != "amended"]:
             booked.back[each.key[0]] += each.quantity
         return plan
 
-    def _sold(self, booked: Booked, kept: Counter[Key], ordered: Counter[Key]) -> Counter[Key]:
+    def _sold(self, booked: Balance, kept: Counter[Key], ordered: Counter[Key]) -> Counter[Key]:
         """Return the units that have been sold for the order."""
         sales = {seq: self._comparable(units) for seq, units in booked.sales.items()}
         sold = sum(sales.values(), Counter()) - self._comparable(booked.amended)
-        is_changed = booked.amended or booked.is_extended
-        if len(sales) > 1 and not is_changed and not kept <= sold <= ordered:
+        if len(sales) > 1 and not (booked.amended or booked.is_composed or kept <= sold <= ordered):
             # Earlier releases sold an order again, and sold orders that reuse a reference.
             for seq in reversed(sales):
                 if sales[seq] in (kept, ordered):
                     for other in sales.keys() - {seq}:
-                        del booked.reversible[other]
+                        booked.reversible[other].clear()
                     return sales[seq]
         return sold
 
-    def _reinstated(self, order: Order, booked: Booked, sold: Counter[Key]) -> Counter[Key]:
+    def _reinstated(self, order: Order, booked: Balance, sold: Counter[Key]) -> Counter[Key]:
         """Return the units that were cancelled earlier, but that the file lists as sold."""
         cancelled = self._comparable(booked.cancelled)
         units = (units_of(order.of("sold")) - (sold - cancelled)) & cancelled
         # A return in the file may report the same units as the cancellation.
-        returned = booked.back - by_sku(cancelled)
+        returned = booked.back - by_sku(cancelled) + (booked.elsewhere & order.returned_in_total)
         return _without(units, by_sku(units_of(order.of("return"))) - returned)
 
     def _comparable(self, units: Counter[Key]) -> Counter[Key]:
@@ -280,10 +302,11 @@ class Planner:
             return units
         return Counter({(sku, MAIN): each for sku, each in by_sku(units).items()})
 
-    def _difference(self, order: Order, booked: Booked, sold: Counter[Key], differs: bool) -> str:
+    def _difference(self, order: Order, booked: Balance, sold: Counter[Key], differs: bool) -> str:
         """Describe how the booked order differs from the file, or return "" if it does not."""
-        days = product({day_in(row.about.note) for row in order.of("sold")}, booked.days)
-        if {may_be_same_day(*pair) for pair in days} == {False}:
+        known = {each.day for each in booked.sold_by if each.day or not each.is_amendment}
+        days = product({day_in(row.about.note) for row in order.of("sold")}, known)
+        if {may_be_same_order(*pair) for pair in days} == {False}:
             return _OTHER_DAY
         if booked.open and differs:
             return "already has an open reservation, which will sell it when it is fulfilled"
@@ -292,35 +315,29 @@ class Planner:
         if order.rows.keys() - {"void"} == {"return"}:
             # A second return under the same reference may or may not include the first.
             returns = by_sku(units_of(order.of("return")))
-            times = booked.return_times
-            if times and order.occurred_us and times.isdisjoint([None, order.occurred_us]):
+            if _is_other_time(order, booked.returned_by):
                 return f"already has a return with another time{_FURTHER}"
             if any(booked.back[sku] not in (0, each) for sku, each in returns.items()) or (
                 booked.back and not sold and returns - booked.back
             ):
                 back = Counter({(sku, MAIN): each for sku, each in booked.back.items()})
                 return f"already has a return with other lines ({self._listed(back)}){_FURTHER}"
-        elif sold and order.occurred_us and booked.times.isdisjoint([None, order.occurred_us]):
+        elif sold and _is_other_time(order, booked.sold_by):
             return "was already booked with another time"
         elif "sold" in order.rows and not sold and self.ledger.is_cancelled(order.reference):
             return f"was cancelled or returned {_REINSTATED}"
         for name in () if sold else self.ledger.respellings(order.reference):
             ordered = units_of(order.of("sold", "cancelled", "returned"))
-            if ordered and self._sold(self.ledger.booked(name), ordered, ordered) == ordered:
+            if ordered and self._sold(self.ledger.balance(name), ordered, ordered) == ordered:
                 return f"may be order {name!r}, which was already booked with the same lines"
         return ""
 
     def _plan_returns(
-        self,
-        plan: Plan,
-        order: Order,
-        states: dict[str, Booked],
-        sold: Counter[Key],
-        ordered: Counter[Key],
+        self, plan: Plan, order: Order, states: dict[str, Balance], sold: Counter[Key]
     ) -> None:
         """Plan the cancellations and returns that the ledger lacks."""
         booked, sold_skus = states[order.reference], by_sku(sold)
-        kept = units_of(order.of("sold", "skip"))
+        kept, ordered = units_of(order.of("sold", "skip")), units_of(order.of(*ORDERED))
         gone = sold - kept if ordered else Counter()
         skipped = {row.line for row in order.of("skip", "void")}
         for row in order.of("cancelled", "returned", "skip", "void"):
@@ -329,8 +346,7 @@ class Planner:
         for row in order.of("sold", "return"):
             plan.ignored.pop(row.line, None)
         missing = _without(gone, booked.back)
-        roles: tuple[Role, ...] = ("returned", "cancelled")
-        for role in roles:
+        for role in ("returned", "cancelled"):
             part = missing & units_of(order.of(role))
             self._take_back(plan, booked, part, role)
             missing = missing - part
@@ -342,11 +358,11 @@ class Planner:
         for row in sorted(order.of("return"), key=lambda row: (row.sku, row.location, row.sale)):
             wanted = min(row.quantity, due[row.sku])
             due[row.sku] -= wanted
-            sale = sale_named(order.reference, row.sale, self.prefix)
+            sale = order.sale_of(row)
             # Units that came back under the sale's own reference may be the same units.
             is_doubtful = bool(sale and states[sale].back[row.sku])
-            for name in (order.reference, "" if is_doubtful else sale):
-                for seq, key, quantity in _take(states.get(name), row.sku, None, wanted):
+            for name in [order.reference, sale] if sale and not is_doubtful else [order.reference]:
+                for seq, key, quantity in states[name].take(row.sku, None, wanted):
                     # Only a sale can be reversed to another location.
                     is_moved = self.has_locations and (not seq or seq in states[name].sales)
                     location = row.location if is_moved else key[1]
@@ -359,14 +375,14 @@ class Planner:
                 plan.ignored[row.line] = "of returns whose sale was not found"
             elif wanted:
                 plan.question = _unmatched_question(order, row, sale if is_doubtful else "")
-        for at, each in enumerate(plan.back):
-            if each.seq in booked.imported and not +booked.reversible[each.seq]:
-                plan.back[at] = each._replace(is_rest=True)
+        # A command of another program may cover several orders.
+        imported = [each.seq for each in booked.sold_by if each.import_id]
+        plan.exhausted = {seq for seq in imported if not +booked.reversible[seq]}
 
-    def _take_back(self, plan: Plan, booked: Booked, units: Counter[Key], cause: str) -> None:
+    def _take_back(self, plan: Plan, booked: Balance, units: Counter[Key], cause: str) -> None:
         for (sku, location), wanted in sorted(units.items()):
             place = location if self.has_locations else None
-            for seq, key, quantity in _take(booked, sku, place, wanted):
+            for seq, key, quantity in booked.take(sku, place, wanted):
                 plan.back.append(TakeBack(seq, key, quantity, key[1], cause))
 
     def _listed(self, units: Counter[Key]) -> str:
@@ -379,17 +395,14 @@ class Planner:
     def _changed_question(self, order: Order, difference: str, *, may_add: bool) -> Question:
         answers = [_LEAVE, answer("change such orders to match this file", changed_orders="update")]
         # Next to a status, a date may be that of the latest change to the same order.
-        is_receipt = difference == _OTHER_DAY and "status" not in self.table.layout.columns.values()
+        has_status = "status" in self.table.layout.columns.values()
         label = "treat all orders in this file as new ones whose numbers have restarted"
         restart = answer(label, reference_prefix=f"{self.table.digest[:8]}/")
-        answers.insert(0 if is_receipt else 2, restart)
+        answers.insert(0 if difference == _OTHER_DAY and not has_status else 2, restart)
         if may_add:
             answers.append(answer("add the lines, and keep the earlier ones", changed_orders="add"))
         text = f"order {order.reference!r} {difference}"
         return Question("changed_order", "", text, tuple(answers))
-
-
-UNSOLD = "belonging to cancelled or unsold orders"
 
 
 def units_of(rows: Iterable[ImportRow]) -> Counter[Key]:
@@ -401,8 +414,6 @@ def units_of(rows: Iterable[ImportRow]) -> Counter[Key]:
 
 def _without(units: Counter[Key], skus: Counter[str]) -> Counter[Key]:
     """Subtract quantities by SKU from quantities by level."""
-    if not units or not skus:
-        return units
     skus, rest = skus.copy(), Counter[Key]()
     for key, each in sorted(units.items()):
         share = min(each, skus[key[0]])
@@ -411,39 +422,25 @@ def _without(units: Counter[Key], skus: Counter[str]) -> Counter[Key]:
     return +rest
 
 
-def _limited(rows: Iterable[ImportRow], units: Counter[Key]) -> list[ImportRow]:
-    """Return the rows, with their quantities reduced so that they add up to `units`."""
-    limited = []
+def _limited(rows: Iterable[ImportRow], units: Counter[Key], is_begun: bool) -> Iterator[ImportRow]:
+    """Yield the rows, reduced so that they add up to `units`, and marked if they amend an order."""
     for row in rows:
         if share := min(row.quantity, units[row.sku, row.location]):
             units[row.sku, row.location] -= share
-            limited.append(replace(row, quantity=share))
-    return limited
+            note = with_day(AMENDED, day_in(row.about.note)) if is_begun else row.about.note
+            yield replace(row, quantity=share, about=replace(row.about, note=note))
 
 
-def _take(
-    booked: Booked | None, sku: str, location: str | None, wanted: int
-) -> list[tuple[int, Key, int]]:
-    """Use up reversible units, the latest first, and return them as (seq, level, quantity)."""
-    taken = []
-    for seq, units in reversed(booked.reversible.items()) if booked and wanted else ():
-        for key in [(sku, location)] if location else sorted([at for at in units if at[0] == sku]):
-            if share := min(wanted, units[key]):
-                units[key] -= share
-                wanted -= share
-                taken.append((seq, key, share))
-    return taken
-
-
-def _amending(row: ImportRow) -> ImportRow:
-    return replace(row, about=replace(row.about, note=with_day(AMENDED, day_in(row.about.note))))
+def _is_other_time(order: Order, booked: Sequence[Movement]) -> bool:
+    times = {each.occurred_us for each in booked}
+    return bool(times and order.occurred_us) and times.isdisjoint([None, order.occurred_us])
 
 
 def _ignoring(order: Order, reason: str) -> Plan:
     return Plan(ignored=dict.fromkeys(order.lines, reason))
 
 
-def _contradiction(order: Order, booked: Booked, unlisted: Counter[Key]) -> Question | None:
+def _contradiction(order: Order, booked: Balance, unlisted: Counter[Key]) -> Question | None:
     """Ask about a booked sale or return that, according to the file, did not take place."""
     skipped = _without(units_of(order.of("skip")), booked.back)
     if (status := order.causes.get("skip")) and unlisted & skipped:
@@ -457,16 +454,6 @@ def _contradiction(order: Order, booked: Booked, unlisted: Counter[Key]) -> Ques
         )
         return status_question(status, text, skip="leave such returns as they are")
     return None
-
-
-def _archived_question(order: Order, *, is_partial: bool) -> Question:
-    text = (
-        f"cannot tell whether order {order.reference!r} was booked before, because old history "
-        "has been archived; if it was, book any change or return by hand"
-    )
-    skip = answer("leave such orders out", archived_orders="skip")
-    new = answer("book the orders that the ledger does not have", archived_orders="new")
-    return Question("archived_order", "", text, (skip,) if is_partial else (skip, new))
 
 
 def _unmatched_question(order: Order, row: ImportRow, returned_sale: str) -> Question:

@@ -9,11 +9,13 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank
+from distinv.files.reading.import_rows import ImportRow
 from distinv.files.reading.table import Table
 from distinv.files.words import NO, YES, flag_key, is_cancellation, scope_of, status_key
 from distinv.layout import Meaning
@@ -42,15 +44,8 @@ _ANSWERS: dict[str, Meaning] = {
     "cancel": "cancelled",
     "return": "return",
 }
-_REPORTED: dict[str | None, StatusMeaning] = {
-    "sold": "sold",
-    "skip": "skip",
-    "cancelled": "cancel",
-    "return": "return",
-    "returned": "return",
-    "void": "skip",
-    "charge": "skip",
-}
+_REPORTED: dict[str | None, Any] = {meaning: word for word, meaning in _ANSWERS.items()}
+_REPORTED |= {"returned": "return", "void": "skip", "charge": "skip"}
 
 
 class _Cell(NamedTuple):
@@ -87,9 +82,13 @@ class Verdict(NamedTuple):
     """The role of the line, or None if the user must explain `cause`."""
     cause: Status
     statuses: tuple[Status, ...]
+    line: _Line
 
-
-_PLAIN = Verdict("sold", Status("", "neutral"), ())
+    @property
+    def is_returned_sale(self) -> bool:
+        """Whether a line that the user calls a return is the sale itself."""
+        has_units = self.line.is_negative or self.line.counts_returns
+        return self.role == "return" and not has_units and any(at.is_state for at in self.statuses)
 
 
 class OrderStatuses:
@@ -115,8 +114,8 @@ class OrderStatuses:
         self._orders: dict[str, tuple[int, ...]] = {}
         """For each order, the sorted numbers that `add` gave its lines, each at most twice."""
         self._verdicts: dict[tuple[tuple[int, ...], int], Verdict] = {}
-        self._once_per_order: set[str] | None = None
-        self._uses: Counter[Verdict] = Counter()
+        self.uses: Counter[Verdict] = Counter()
+        """The number of lines with each verdict, for the report."""
 
     def add(self, reference: str, values: Mapping[str, Any], place: Place, negative: bool) -> int:
         """Record a line, and return a number that it shares with all lines of the same statuses."""
@@ -145,30 +144,16 @@ class OrderStatuses:
                     )
         return self._numbers[line]
 
-    def judge(self, reference: str, number: int) -> Verdict:
-        """Return the verdict on a line, and count the line for the report."""
-        if (verdict := self.peek(reference, number)).statuses:
-            self._uses[verdict] += 1
-        return verdict
-
-    def peek(self, reference: str, number: int) -> Verdict:
-        """Like `judge`, without counting the line."""
-        key = self._orders[reference], number
+    def judge(self, row: ImportRow) -> Verdict:
+        key = self._orders[row.about.reference], row.status
         if (verdict := self._verdicts.get(key)) is None:
-            line, order = self._lines[number], [self._lines[each] for each in key[0]]
+            line, order = self._lines[row.status], [self._lines[each] for each in key[0]]
             statuses = [*map(self._status_of, line.cells), *self._inherited(line, order)]
             is_typed = any(each.meaning in ("return", "refund") for each in statuses)
             if is_typed or line.is_negative:
                 statuses = [self._on_return(each, line, is_typed=is_typed) for each in statuses]
             verdict = self._verdicts[key] = _verdict(tuple(dict.fromkeys(statuses)), line)
         return verdict
-
-    def counts_returns(self, number: int) -> bool:
-        return self._lines[number].counts_returns
-
-    def states_return(self, number: int) -> bool:
-        """Return whether a quantity of the line shows how many units came back."""
-        return self._lines[number].is_negative or self._lines[number].counts_returns
 
     def stage_of(self, verdict: Verdict) -> tuple[str, ...]:
         """Return the statuses that would tell a line from its repetition in a log of changes."""
@@ -178,13 +163,10 @@ class OrderStatuses:
         ]
         return tuple(sorted([each.name for each in found]))
 
-    def continues(self, number: int) -> bool:
-        return self._lines[number].place == "continuation"
-
     def counts(self) -> tuple[StatusCount, ...]:
         """Return the statuses of the judged lines, the most frequent first."""
         lines: Counter[tuple[str, StatusMeaning | None]] = Counter()
-        for verdict, count in self._uses.items():
+        for verdict, count in self.uses.items():
             for each in verdict.statuses:
                 # A status that decides nothing by itself is listed with the line's treatment.
                 own = _REPORTED.get(each.meaning)
@@ -252,7 +234,7 @@ class OrderStatuses:
                 or line.place == "continuation"
                 or any(found.values())
                 or scope_of(heading) == "order"
-                or heading in self._columns_filled_once()
+                or heading in self._columns_filled_once
             )
             is_harmless = meanings <= {"sold", "neutral", "open", None} or (
                 line.is_negative and "skip" not in meanings
@@ -262,26 +244,23 @@ class OrderStatuses:
             else:
                 yield self._status_of(_Cell(heading, "(empty)", False))
 
+    @cached_property
     def _columns_filled_once(self) -> set[str]:
-        """Return the columns that are filled in one line per order, even for sold orders."""
-        if self._once_per_order is None:
-            once, twice = set(), set()
-            for order in set(self._orders.values()):
-                cells = [cell for number in order for cell in self._lines[number].cells]
-                filled = Counter([cell.heading for cell in cells])
-                for cell in cells if len(order) > 1 else ():
-                    if filled[cell.heading] > 1:
-                        twice.add(cell.heading)
-                    elif self._status_of(cell).meaning in ("sold", "neutral"):
-                        once.add(cell.heading)
-            self._once_per_order = once - twice
-        return self._once_per_order
+        """The columns that are filled in one line per order, even for sold orders."""
+        once, twice = set(), set()
+        for order in set(self._orders.values()):
+            cells = [cell for number in order for cell in self._lines[number].cells]
+            filled = Counter([cell.heading for cell in cells])
+            for cell in cells if len(order) > 1 else ():
+                if filled[cell.heading] > 1:
+                    twice.add(cell.heading)
+                elif self._status_of(cell).meaning in ("sold", "neutral"):
+                    once.add(cell.heading)
+        return once - twice
 
 
 def _cells(values: Mapping[str, Any], column: str) -> list[_Cell]:
-    if (found := values.get(column)) is None:
-        return []
-    cells = []
+    found, cells = values.get(column), []
     for heading, value in found.items() if isinstance(found, dict) else [(column, found)]:
         if not is_blank(value):
             # JSON can contain lone surrogates, which no report could print.
@@ -312,20 +291,17 @@ def _verdict(statuses: tuple[Status, ...], line: _Line) -> Verdict:
         roles |= {} if {"returned", "refunded"} & first.keys() else {"open": None}
     for meaning, role in roles.items():
         if meaning in first:
-            return Verdict(role, first[meaning], statuses)
-    return Verdict("return" if is_return else "sold", _PLAIN.cause, statuses)
+            return Verdict(role, first[meaning], statuses, line)
+    return Verdict("return" if is_return else "sold", Status("", "neutral"), statuses, line)
 
 
-def status_question(status: Status, text: str = "", **labels: str) -> Question:
-    """Return the question about a status. `labels` has the label of each possible meaning."""
-    name = status.name
-    if not text:
-        text, labels = _doubt_about(status)
-    answers = [answer(label, statuses={name: meaning}) for meaning, label in labels.items()]
-    return Question("status", name, text, tuple(answers))
+def status_question(status: Status, text: str, **labels: str) -> Question:
+    """Return a question about a status. `labels` has the label of each possible meaning."""
+    answers = [answer(label, statuses={status.name: meaning}) for meaning, label in labels.items()]
+    return Question("status", status.name, text, tuple(answers))
 
 
-def _doubt_about(status: Status) -> tuple[str, dict[str, str]]:
+def doubt_about(status: Status) -> Question:
     name = status.name
     if status.meaning == "refund":
         text = f"the line type {name!r} does not say whether the goods came back"
@@ -353,4 +329,4 @@ def _doubt_about(status: Status) -> tuple[str, dict[str, str]]:
         labels = {"skip": "leave such lines out", "sold": "treat them as sold"}
         if status.meaning is None:
             labels |= {"cancel": "treat them as cancelled", "return": "treat them as returns"}
-    return text, labels
+    return status_question(status, text, **labels)
