@@ -159,11 +159,13 @@ def test_lot_on_two_days_is_not_added_up(shop: Shop, day: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["receive", "adjust"])
-def test_single_unknown_status_is_asked_about(shop: Shop, kind: str) -> None:
-    with pytest.raises(AnswerNeeded, match="Embargo"):
-        shop.run("SKU,Qty,Status\nCUP,1,Embargo\n", kind)
-    shop.run("SKU,Qty,Status,State,Payment status\nCUP,2,Posted,Ohio,Net 30\n", kind)
-    assert shop.cups == 102
+def test_new_status_of_a_delivery_stops_a_layout(shop: Shop, kind: str) -> None:
+    text = "SKU,Qty,Status,State\nCUP,{}\n".format
+    layout = shop.run(text("1,Shelved,Ohio"), kind).layout
+    shop.run(text("2,Shelved,Utah"), kind, layout=layout)
+    with pytest.raises(AnswerNeeded, match="Not received"):
+        shop.run(text("4,Not received,Ohio"), kind, layout=layout)
+    assert shop.cups == 103
 
 
 def test_scans_are_no_orders_with_or_without_a_layout(shop: Shop) -> None:

@@ -22,7 +22,7 @@ from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import competition
 from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.missing_columns import DATE
-from distinv.files.suggesting.statuses import DONE, meaning_of, meaning_of_flag
+from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.topics import Topic, topic_of, words_in
 from distinv.files.words import PACKS, PIECES, STOCKLESS, flag_of
 from distinv.model import MAIN, Question
@@ -146,6 +146,13 @@ class Evidence:
             if is_filled and not is_ignored and column not in others:
                 questions += [*filter(None, [rule(column) for rule in rules])][:1]
         return questions
+
+    def status_words(self, label: str) -> list[str] | None:
+        """Return the words of an ignored column that holds the status of each line, or None."""
+        if (column := self._columns.get(label)) is None:
+            return None
+        is_own = matches("status", label) or _ARRIVED.search(label)
+        return [*column.signs] if is_own and _is_status(column) and column.words else None
 
     def _is_other_location(self, column: _Column) -> bool:
         """Return whether a heading stands for the stock at one of several locations."""
@@ -295,8 +302,7 @@ class Evidence:
             unknown = [at for at in words if direction_of(at) != "in" and meaning_of(at) != "sold"]
             if topic in ("kind", "status") and unknown and not self._has_negatives:
                 is_evident |= any(map(_is_reversal, words))
-                is_unclear = len(words) > 1 or (_is_own_status(label) and not _is_done(words[0]))
-                is_evident |= _is_status(column) and is_unclear and not is_received
+                is_evident |= _is_status(column) and len(words) > 1 and not is_received
                 is_evident |= is_unsigned and topic == "kind" and len(column.numbers) != 1
         if self._kind == "receive" and not is_received:
             is_evident |= _has_not_arrived(column)
@@ -345,15 +351,6 @@ def _is_status(column: _Column) -> bool:
     """Return whether a column holds statuses. A state may be part of an address."""
     is_known = any(len(word) > 2 and meaning_of(word) for word in column.words)
     return column.topic == "status" and (is_known or not heading_of(column.label).endswith("state"))
-
-
-def _is_own_status(label: str) -> bool:
-    """Return whether a status describes the line, rather than its payment, for example."""
-    return bool(matches("status", label) or _ARRIVED.search(label))
-
-
-def _is_done(word: str) -> bool:
-    return bool(flag_of(word) or meaning_of(word) == "neutral" or heading_of(word) in DONE)
 
 
 def _is_open(word: str) -> bool:

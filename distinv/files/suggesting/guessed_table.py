@@ -15,6 +15,7 @@ from distinv.files.export.exporting import is_exported
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import clean
 from distinv.files.reading.columns import Columns, heading_of, ignore, positions_of
+from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.table import Row, RowReader, Table
 from distinv.files.suggesting.columns import find_columns
 from distinv.files.suggesting.evidence import Evidence
@@ -40,6 +41,8 @@ class GuessedTable(Table):
     has_title: bool = False
     """Whether a line above the headings or the name of the sheet could name a location."""
     _evidence: Evidence = field(init=False)
+    _status: tuple[str, list[str]] | None = None
+    """The heading and the words of a delivery's status column, if every line is booked."""
     _reasons: dict[str, int] | None = None
     """The first line for each reason why a row is unusable, or None once a row is usable."""
     _is_placed: bool = False
@@ -88,6 +91,15 @@ class GuessedTable(Table):
             sku_format=system.code_in if system else "cell",
             skip=columns.skip,
         )
+
+    def used_layout(self, in_units: bool | None) -> Layout:
+        layout = super().used_layout(in_units)
+        if self._status is None or "direction" in layout.columns.values():
+            return layout
+        # This file's statuses change nothing, but a later one such as "not received" must ask.
+        label, words = self._status
+        statuses = {**{word.strip() or EMPTY: "in" for word in (*words, "")}, **layout.statuses}
+        return evolve(layout, columns={**layout.columns, label: "direction"}, statuses=statuses)
 
     def role_of(self, key: str) -> str:
         return next(iter(self.find_columns([key]).cells), "")
@@ -147,6 +159,9 @@ class GuessedTable(Table):
             raise asking(question)
         questions = [*self._evidence.questions(), *questions]
         asked = {each.subject for each in questions}
+        for label in self.unconfirmed if "direction" in self.wanted.all else ():
+            if label not in asked and (words := self._evidence.status_words(label)):
+                self._status = label, words
         for label, role in () if self.options.guess else self.unconfirmed.items():
             if label not in asked:
                 questions.append(self._confirmation(label, role))

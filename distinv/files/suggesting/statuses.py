@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from distinv.files.words import flag_key, status_key, words_of
+from distinv.files.words import flag_key, status_key
 from distinv.layout import Meaning
 
 _WORDS: dict[Meaning, str] = {
@@ -57,12 +57,6 @@ _WORDS: dict[Meaning, str] = {
         korting frete""",
 }
 MEANINGS = {word: meaning for meaning, words in _WORDS.items() for word in words.split()}
-DONE = words_of(
-    """posted booked closed approved accepted arrived released checked validated submitted good new
-    available instock putaway fullyreceived partiallyreceived ontime late early gebucht erhalten
-    eingegangen eingelagert freigegeben aktiv recu valide fait recibido ricevuto ontvangen"""
-)
-"""Further statuses of a delivery or an adjustment that has taken place."""
 USUAL = """paid partiallypaid authorized processing complete completed fulfilled shipped delivered
     pending pendingpayment onhold unfulfilled unshipped partial sale failed draft cancelled canceled
     voided returned restocked refunded partiallyrefunded return refund shipping discount total"""
