@@ -177,8 +177,7 @@ async def send(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     if call.sellable_by_default:
         value, accepted = await send_observed(backend, with_outcome(call), timeout)
         warn_if_reopened(call, accepted)
-        return value
-    if OPEN_ATTEMPTS:
+    elif OPEN_ATTEMPTS:
         value = await send_observed(backend, call, timeout)
     else:
         value = await backend.send(call, timeout)

@@ -3,20 +3,17 @@
 Invariant: once an attempt has been told that the reservation is committed, no other attempt
 releases it.
 
-The server decides each race. A block releases either with `if_held`, or under an idempotency key
-that another attempt can use up first with a command that changes no stock. Only one of those two
-commands is accepted, in every protocol version. Each reservation has two such keys:
+The server decides each race. It counts the commits of a reservation, and rejects a release if there
+are more than the block has sent.
 
-- "shared" is used up by an attempt that finds the reservation already committed. It guards the
-  release by the block whose commit came first.
-- "retried" is used up by every later attempt. It guards the release by the first attempt, if the
-  outcome of its commit is unknown or the servers lack `if_held`.
+That is not enough if the outcome of a commit is unknown, or before protocol 4. Then only the first
+attempt releases, under an idempotency key that every later attempt uses up before it begins.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, TypeVar
 from uuid import UUID
@@ -25,11 +22,17 @@ from attrs import define, evolve
 
 from distinv.api.arguments import Timeout
 from distinv.api.builders.base import Call
-from distinv.api.builders.reservations import commit, extend
+from distinv.api.builders.reservations import commit, extend, own_commits
 from distinv.api.locations import with_outcome
 from distinv.api.query_builders import get_reservation
 from distinv.api.values import closed_error, reading_replayed_result
-from distinv.errors import IdempotencyKeyReused, ReservationClosed, VersionMismatch
+from distinv.errors import (
+    IdempotencyKeyReused,
+    Refused,
+    ReservationClosed,
+    Unavailable,
+    VersionMismatch,
+)
 from distinv.inventory.protocol.commands import Commit, Kind
 from distinv.inventory.protocol.outcomes import Accepted, State
 from distinv.model import Reservation
@@ -54,6 +57,7 @@ class HoldAttempt:
     has_rival: bool = False
     """Whether another attempt uses this client, so that a commit could be from either."""
     committed_first: bool = False
+    commits: int = 0
     commits_in_doubt: int = 0
 
     @contextmanager
@@ -76,53 +80,50 @@ class HoldAttempt:
         found = self.reservation
         if found.state not in ("held", "committed"):
             raise closed_error(found)
-        if found.replayed:
-            call = extend(found, ttl=1e-6, idempotency_key=self._guard("retried"))
-            if not (latest := await self._use_up(call, timeout)).replayed:
-                found = evolve(latest, replayed=True)
+        if not found.replayed:
+            if found.state == "committed":  # The caller passed `commit=True`.
+                self.committed_first, self.commits = True, 1
+            return found
+        with reading_replayed_result(str(self.key)):
+            try:
+                call = extend(found, ttl=1e-6, idempotency_key=self._guard)
+                if not (latest := await self.backend.send(call, timeout)).replayed:
+                    found = latest
+            except IdempotencyKeyReused:
+                raise closed_error(evolve(found, state="released")) from None
             if found.state == "committed":
-                await self.share(timeout)
-        else:
-            self.committed_first = found.state == "committed"  # The caller passed `commit=True`.
-        return found
-
-    async def share(self, timeout: Timeout) -> None:
-        """Keep the block that committed the reservation from releasing it."""
-        try:
-            call = commit(self.reservation, idempotency_key=self._guard("shared"))
-            await self._use_up(call, timeout)
-        except ReservationClosed as error:
-            if error.state != "fulfilled":
-                raise
+                found = await self.backend.send(commit(found), timeout)
+        return evolve(found, replayed=True)
 
     async def undo(self, release: Callable[..., Awaitable[object]]) -> None:
         """Release the reservation, unless another attempt may rely on its commit."""
         found = self.reservation
-        is_alone = not (found.replayed or self.has_rival)
         if self.key is None:
             await release(found)
-        elif self.committed_first:
-            await release(found, idempotency_key=self._guard("shared"))
-        elif self.commits_in_doubt and is_alone:
-            await release(found, idempotency_key=self._guard("retried"))
-        else:
-            try:
-                await release(found, if_held=True)
-            except VersionMismatch:
-                if is_alone and (await self.backend.query(get_reservation(found))).state == "held":
-                    await release(found, idempotency_key=self._guard("retried"))
+            return
+        is_alone = not (found.replayed or self.has_rival)
+        in_doubt = self.commits_in_doubt if is_alone else 0
+        token = own_commits.set((found.id, self.commits + in_doubt))
+        try:
+            await release(found, if_held=True, idempotency_key=self._guard if in_doubt else None)
+        except VersionMismatch:
+            is_own, query = self.committed_first or in_doubt, get_reservation(found)
+            if is_alone and (is_own or (await self.backend.query(query)).state == "held"):
+                await release(found, idempotency_key=self._guard)
+        finally:
+            own_commits.reset(token)
 
     def is_caller(self) -> bool:
-        """Return whether the current call certainly comes from this attempt."""
-        return not self.has_rival and (not self.reservation.replayed or self in _enclosing.get())
+        """Return whether the current commit counts as one by this attempt.
 
-    def _guard(self, name: str) -> str:
-        return f"distinv-hold/{self.reservation.id}/{name}"
+        The first attempt may leave its first commit to another thread.
+        """
+        is_repeated = self.reservation.replayed or self.commits or self.commits_in_doubt
+        return not self.has_rival and (not is_repeated or self in _enclosing.get())
 
-    async def _use_up(self, call: Call[Reservation], timeout: Timeout) -> Reservation:
-        with suppress(IdempotencyKeyReused), reading_replayed_result(str(self.key)):
-            return await self.backend.send(call, timeout)
-        raise closed_error(evolve(self.reservation, state="released"))
+    @property
+    def _guard(self) -> str:
+        return f"distinv-hold/{self.reservation.id}/retried"
 
 
 async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
@@ -130,20 +131,31 @@ async def send_observed(backend: Backend, call: Call[T], timeout: Timeout) -> T:
     kinds = {each.kind for each in call.operations}
     if kinds.isdisjoint((Kind.RESERVE, Kind.COMMIT)):
         return await backend.send(call, timeout)
-    ids = {each.reservation for each in call.operations if isinstance(each, Commit)}
-    is_own = {attempt: attempt.is_caller() for attempt in _attempts(backend, ids)}
-    for attempt, own in is_own.items():
-        attempt.commits_in_doubt += own
-    value, accepted = await backend.send(with_outcome(call), timeout)
+    ids = [each.reservation for each in call.operations if isinstance(each, Commit)]
+    callers = [each for number in ids for each in _attempts(backend, {number}) if each.is_caller()]
+    for attempt in callers:
+        attempt.commits_in_doubt += 1
+    try:
+        value, accepted = await backend.send(with_outcome(call), timeout)
+    except (Refused, Unavailable):
+        for attempt in callers:
+            attempt.commits_in_doubt -= 1
+        raise
     if accepted.replayed and Kind.RESERVE in kinds:
         for attempt in _attempts(backend, {row.id for row in accepted.reservations}):
             attempt.has_rival = True
-    for attempt, own in is_own.items():
-        attempt.commits_in_doubt -= own
-        if _was_held(attempt.reservation.id, call, accepted):
-            attempt.committed_first = own
-        elif not (own and attempt.committed_first):
-            await attempt.share(timeout)
+    for attempt in callers:
+        attempt.commits_in_doubt -= 1
+        attempt.commits += 1
+        attempt.committed_first |= _was_held(attempt.reservation.id, call, accepted)
+    # A replay succeeds even after a release, so ask again before the block takes a payment.
+    for attempt in _attempts(backend, set(ids)) if accepted.replayed else ():
+        try:
+            with reading_replayed_result(call.idempotency_key):
+                await backend.send(extend(attempt.reservation), timeout)
+        except ReservationClosed as error:
+            if error.state != "fulfilled":
+                raise
     return value
 
 

@@ -3,11 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import (
-    asynccontextmanager,
-    contextmanager,
-    suppress,
-)
+from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Unpack
@@ -16,12 +12,7 @@ from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
 from distinv.api.hold_attempts import HoldAttempt
-from distinv.errors import DistinvError
-from distinv.model import (
-    MAIN,
-    Lines,
-    Reservation,
-)
+from distinv.model import MAIN, Lines, Reservation
 
 if TYPE_CHECKING:  # These modules import this one.
     from distinv.api.async_methods import AsyncMethods
@@ -97,6 +88,5 @@ def blocking_hold(
         try:
             yield reservation
         except BaseException:
-            with suppress(DistinvError):
-                run_now(attempt.undo(release))
+            run_now(attempt.backend.release_on_error(partial(attempt.undo, release)))
             raise

@@ -193,4 +193,4 @@ def _restart_history(database: Database) -> None:
         last_reservation=max([old.last_reservation, *database.reservations.last_key()]),
         last_count=max([old.last_count, *database.counts.last_key()]),
     )
-    write_totals(database, replace(state, seq=point.seq, salvage=point))
+    write_totals(database, replace(state, seq=point.seq, salvage=point, repeated_commits=None))

@@ -46,6 +46,7 @@ class Since:
     SWITCHES = 3
     UNIQUE_SESSIONS = 3
     UNITS = 3  # The rules for changing an item's unit.
+    COUNTED_COMMITS = 4
     LEADER_VALIDATES = 4  # Servers rely on the leader's validation of each command.
     LIMIT_CHANGES = 4
     ONE_COUNT_RULE = 4  # Back-dated and reversed counts, and an allowance per shipped line.

@@ -8,28 +8,36 @@ from __future__ import annotations
 
 import types
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from contextvars import Context
 from itertools import count, product
 
 import anyio
 import pytest
-from inventory_kit import intercept
+from inventory_kit import Log, intercept, outcome
 
 from distinv import (
+    InsufficientStock,
     InvalidRequest,
     InventoryStore,
     OutcomeUnknown,
     PartitionedClient,
+    Rejected,
     ReservationClosed,
     VersionMismatch,
     calls,
 )
 from distinv.api.backend import Backend, backend_of
+from distinv.api.blocking import run_now
+from distinv.api.calls import together
 from distinv.api.hold_attempts import OPEN_ATTEMPTS
 from distinv.api.methods import AsyncInventory
+from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, Kind, ReleaseIfHeld
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.state import reservations
 from distinv.testing import MemoryCluster
+from distinv.wire.batch import ClusterSettings
 
 VASE = {"VASE": 1}
 KEYS = map(str, count())
@@ -131,7 +139,7 @@ def store():
 @pytest.mark.parametrize(
     ("commit", "clients", "protocol"),
     [
-        pytest.param(*case, marks=() if case == ("plain", 2, 4) else pytest.mark.sweep)
+        pytest.param(*case, marks=() if case == ("same-key", 2, 4) else pytest.mark.sweep)
         for case in product(COMMITS, (1, 2), (3, 4))
     ],
 )
@@ -231,6 +239,89 @@ def test_block_leaves_the_commit_of_another_attempt_on_its_client(store, commits
             store.commit(store.reserve(VASE, idempotency_key="order"))
 
     assert fails_in(store, body) == "committed"
+
+
+def from_another_client(store, call):
+    """Send a command that no open block observes."""
+    return run_now(backend_of(store).send(call, None))
+
+
+@pytest.mark.parametrize("commit", COMMITS.values(), ids=COMMITS)
+@pytest.mark.parametrize("shares_client", [False, True])
+def test_block_leaves_a_commit_that_was_repeated_outside_hold(store, commit, shares_client):
+    def body(cart):
+        commit(store, cart)
+        if shares_client:
+            Context().run(commit, store, cart)
+        else:
+            from_another_client(store, commit(calls, cart))
+
+    assert fails_in(store, body) == "committed"
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+def test_rejected_commit_counts_for_nobody(store, is_own):
+    def body(cart):
+        sends = [store.execute, lambda ops: from_another_client(store, calls.execute(ops))]
+        rejected, accepted = sends if is_own else sends[::-1]
+        accepted([calls.commit(cart)])
+        with pytest.raises(InsufficientStock):
+            rejected([calls.commit(cart), calls.ship({"VASE": 2_000_000})])
+
+    assert fails_in(store, body) == ("committed" if is_own else "released")
+
+
+@pytest.mark.parametrize("protocol", [3, 4])
+def test_applied_execute_returns_although_the_first_committer_fails(store, protocol):
+    first, second = [
+        Checkout(Stepped(store, protocol), "order", COMMITS[commit])
+        for commit in ("plain", "amend-last")
+    ]
+    # Both enter their blocks, and then both commit.
+    for attempt in first, second, second, second, first, second:
+        attempt.advance(None)
+    first.advance("unsent")
+    for attempt in first, second:
+        while attempt.faults():
+            attempt.advance(None)
+    assert second.paid
+    assert store.get_reservation(1).state == "committed"
+
+
+def test_repeated_commits_outlast_a_restart_and_their_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr(reservations, "_REPEATED_MAX", 2)
+    with InventoryStore(tmp_path / "shop") as store:
+        store.put_item("VASE")
+        store.receive({"VASE": 4})
+        *repeated, _ = carts = [store.reserve(VASE, commit=True) for _ in range(4)]
+        store.execute(map(calls.commit, repeated))
+    with InventoryStore(tmp_path / "shop") as store:
+        for cart in carts:
+            with suppress(Rejected):
+                store.execute([together([ReleaseIfHeld(cart.id, commits=1)], None)])
+        assert list(store.iter_reservations("committed")) == repeated
+
+
+def test_commits_before_protocol_4_are_unknown_on_every_server(tmp_path):
+    log, numbers = Log(), count(1)
+    session = log.open()
+
+    def accepts(call):
+        return isinstance(outcome(log.send(session, next(numbers), call)), Accepted)
+
+    with closing(log.machine):
+        assert accepts(calls.execute([calls.put_item("VASE"), calls.receive({"VASE": 2})]))
+        for number, protocol in (1, 3), (2, 4):
+            log.append(ClusterSettings(protocol, ()))
+            commit = calls.commit(number, idempotency_key=str(number))
+            assert all(map(accepts, [calls.reserve(VASE), commit, commit]))
+        releases = [together([ReleaseIfHeld(*each)], None) for each in ((1, 1), (2, 1), (2, 2))]
+        assert [*map(accepts, releases)] == [False, False, True]
+        for entry in log.entries:
+            with closing(StateMachine(str(tmp_path / "follower"))) as restarted:
+                restarted.apply(entry, build_results=False)
+                digest = restarted.state_digest()
+        assert digest == log.machine.state_digest()
 
 
 def test_commit_with_an_unknown_outcome_is_released(store):

@@ -214,12 +214,15 @@ def test_hold_outlives_the_event_loop_that_started_it(shop: CheckedStore) -> Non
         assert shop.get_reservation(reservation).state == "held"
 
 
-def test_hold_uses_overridden_reserve_and_release_methods(shop: CheckedStore) -> None:
+@pytest.mark.parametrize("key", [None, "order"])
+def test_hold_uses_overridden_reserve_and_release_methods(
+    shop: CheckedStore, key: str | None
+) -> None:
     with (
         patch.object(shop, "reserve", wraps=shop.reserve) as reserve,
         patch.object(shop, "release", wraps=shop.release) as release,
         pytest.raises(KeyError),
-        shop.hold({"A": 3}),
+        shop.hold({"A": 3}, idempotency_key=key),
     ):
         raise KeyError
     assert (reserve.call_count, release.call_count) == (1, 1)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextvars import ContextVar
 from datetime import timedelta
 from typing import Unpack
 
@@ -28,6 +29,12 @@ from distinv.model import (
     Lines,
     Reservation,
 )
+
+own_commits = ContextVar("own_commits", default=(0, 0))
+"""The reservation of a failed `hold`, and the number of commits that `if_held` overlooks for it.
+
+This is not an argument, because `hold` calls the public `release`, which a program may override.
+"""
 
 
 def reserve(
@@ -240,7 +247,9 @@ def release(
     if flag("if_held", if_held):
         if lines is not None:
             raise InvalidRequest("if_held releases a whole reservation, so omit the lines.")
-        return call_of(commands.ReleaseIfHeld(number, about), options, last_reservation)
+        held, commits = own_commits.get()
+        operation = commands.ReleaseIfHeld(number, commits if held == number else 0, about)
+        return call_of(operation, options, last_reservation)
     if lines is None:
         return call_of(commands.Release(number, about), options, last_reservation)
     return call_of(commands.ReleaseLines(number, rows_of(lines), about), options, last_reservation)

@@ -31,7 +31,7 @@ from distinv.errors import InvalidRequest, StorageError, StoreDamaged, TooManyLi
 from distinv.inventory.apply.archiving import remove_archived, use_horizon
 from distinv.inventory.apply.execution import Execution
 from distinv.inventory.database.connection import StoreConnection
-from distinv.inventory.database.contents import StoreState, write_state
+from distinv.inventory.database.contents import RepeatedCommits, StoreState, write_state
 from distinv.inventory.database.damage import is_damage
 from distinv.inventory.database.schema import MEMORY, follow_protocol
 from distinv.inventory.database.scrub import OutdatedRows, Scrub, check_on_opening, convert_rows
@@ -174,6 +174,9 @@ class EntryApplier:
         self._sessions = SessionTable(limits, self._session_rows.read())
         self._reader = Reader(self._tables, self._keys, self._sessions, limits)
         self._use_skips(state.skips)
+        if state.protocol >= Since.COUNTED_COMMITS:
+            table = self._tables.reservations
+            table.repeated = state.repeated_commits or RepeatedCommits(table.rows.last)
 
     def _use_skips(self, skips: tuple[numbering.Skip, ...]) -> None:
         self.skips = self._reader.skips = skips
@@ -671,6 +674,7 @@ class EntryApplier:
             last_row=tables.ledger.last_row,
             history_digest=tables.ledger.digest,
             salvage=self._database.state.salvage,
+            repeated_commits=tables.reservations.repeated,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

@@ -14,7 +14,13 @@ from distinv.config import Limits
 from distinv.errors import NotFound, StoreDamaged
 from distinv.inventory.apply import archiving, holds, operations, reversals, sourcing, stocktake  # noqa: F401 (they fill APPLY)
 from distinv.inventory.apply.transaction import APPLY, OperationRejected, Transaction
-from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Command, Metadata
+from distinv.inventory.protocol.commands import (
+    NO_METADATA,
+    OPERATION_SINCE,
+    Command,
+    Commit,
+    Metadata,
+)
 from distinv.inventory.protocol.compatibility import in_protocol_2
 from distinv.inventory.protocol.declarations import require_all
 from distinv.inventory.protocol.hashes import payload_hash
@@ -139,7 +145,7 @@ class Execution:
         key, payload = command.key, b""
         if key:
             payload = payload_hash(command)
-            if not self._keys.is_free(key) and (outcome := self._look_up(key, payload)):
+            if not self._keys.is_free(key) and (outcome := self._look_up(key, payload, command)):
                 return outcome
         limits, first = self._limits, command.operations[0]
         # A single operation needs an undo log only if its effects might turn out too large.
@@ -191,7 +197,7 @@ class Execution:
         self._transaction = transaction
         return Accepted(self.seq, self.time_us)
 
-    def _look_up(self, key: str, payload: bytes) -> Executed | None:
+    def _look_up(self, key: str, payload: bytes, command: Command) -> Executed | None:
         """Check an idempotency key. Return None if the command should run, or else its final
         outcome.
         """
@@ -203,6 +209,9 @@ class Execution:
             return self.reject(Reason.KEY_OF_LOST_COMMAND, (key, known.seq), OriginalSeq(known.seq))
         if known.hash != payload:
             return self.reject(Reason.KEY_REUSED, (key, known.seq), OriginalSeq(known.seq))
+        for operation in command.operations:
+            if type(operation) is Commit:
+                self._tables.reservations.count_repeated_commit(operation.reservation)
         self._transaction = None
         return Accepted(known.seq, known.time_us, replayed=True)
 

@@ -151,6 +151,10 @@ def _commit(transaction: Transaction, operation: Commit) -> None:
             _check_arrived(wanted)
         row = _change(transaction, row, state=State.COMMITTED, deadline_us=0)
         shifts = [(cell, 0, -held * quantity, quantity) for cell, quantity in wanted]
+    else:
+        reservations = transaction.tables.reservations
+        transaction.add_undo(setattr, reservations, "repeated", reservations.repeated)
+        reservations.count_repeated_commit(row.id)
     transaction.record(operation.kind, operation.about, shifts, row)
 
 
@@ -168,7 +172,7 @@ def _release(transaction: Transaction, operation: Release) -> None:
 @applies(ReleaseIfHeld)
 def _release_if_held(transaction: Transaction, operation: ReleaseIfHeld) -> None:
     row = _open(transaction, operation.reservation)
-    if row.state != State.HELD:
+    if not transaction.tables.reservations.has_at_most(operation.commits, row):
         raise OperationRejected(Reason.RESERVATION_NOT_HELD, row.id)
     release(transaction, row, operation.about)
 

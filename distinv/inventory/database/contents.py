@@ -19,6 +19,14 @@ from distinv.wire.batch import NO_PLUGINS, ChosenPlugins, Revoked
 from distinv.wire.shared_limits import Limit
 
 
+class RepeatedCommits(msgspec.Struct, frozen=True, array_like=True):
+    """How often open reservations were committed again. Replays count, but have no ledger row."""
+
+    unknown_to: int
+    """The count is unknown for the ids up to this one."""
+    counts: dict[int, int] = {}
+
+
 class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """The row that records the store's progress. Only append new fields, and give them defaults."""
 
@@ -69,6 +77,7 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     history_digest: int = 0
     """CRC-32 of the effects of all history rows that were added under schema 6."""
     salvage: Salvage = NO_SALVAGE
+    repeated_commits: RepeatedCommits | None = None
 
     @property
     def has_opening(self) -> bool:

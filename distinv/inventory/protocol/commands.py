@@ -988,12 +988,14 @@ class ApplyCountIfUnchanged(BaseOperation, frozen=True, tag=33):
     bounded=True,
 )
 class ReleaseIfHeld(BaseOperation, frozen=True, tag=34):
-    """`Release`, but rejected unless the reservation is held."""
+    """`Release`, but rejected unless the reservation is held, or has at most `commits` commits."""
 
     reservation: int
+    commits: int = 0
     about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
+        check_bound("commits", self.commits, limits)
         check_number(Reason.RESERVATION_NUMBER, self.reservation)
 
     def touches(self) -> Sequence[Target]:

@@ -6,16 +6,18 @@ from heapq import heapify, heappop, heappush
 
 import msgspec
 
-from distinv.inventory.database.contents import Database
+from distinv.inventory.database.contents import Database, RepeatedCommits
 from distinv.inventory.protocol.outcomes import ReservationRow, State
 from distinv.inventory.state.numbered import NumberedTable
 
+_REPEATED_MAX = 200
+"""Maximum number of reservations in `RepeatedCommits`, which every flush writes."""
 _SLACK = 1_000
 """The deadline heap is rebuilt when it has more than `2 * open reservations + _SLACK` entries."""
 
 
 class ReservationTable:
-    __slots__ = ("deadlines", "lines", "rows")
+    __slots__ = ("deadlines", "lines", "repeated", "rows")
 
     def __init__(self, database: Database) -> None:
         self.rows = NumberedTable(
@@ -26,6 +28,25 @@ class ReservationTable:
         self._collect()
         self.lines = sum(len(row.lines) for row in self.rows.live.values())
         """Total number of lines in open reservations."""
+        self.repeated: RepeatedCommits | None = None
+        """None before protocol 4."""
+
+    def count_repeated_commit(self, number: int) -> None:
+        if self.repeated is None or number <= self.repeated.unknown_to:
+            return
+        unknown_to, counts = self.repeated.unknown_to, self.repeated.counts
+        counts = counts | {number: counts.get(number, 0) + 1}
+        counts = {each: count for each, count in counts.items() if each in self.rows.live}
+        if len(counts) > _REPEATED_MAX:
+            unknown_to = min(counts)
+            del counts[unknown_to]
+        self.repeated = RepeatedCommits(unknown_to, counts)
+
+    def has_at_most(self, commits: int, row: ReservationRow) -> bool:
+        """Return whether a reservation is held, or known to have at most this many commits."""
+        if row.state == State.COMMITTED and self.repeated and row.id > self.repeated.unknown_to:
+            return 1 + self.repeated.counts.get(row.id, 0) <= commits
+        return row.state == State.HELD
 
     def put(self, row: ReservationRow) -> None:
         """Insert or replace a reservation."""
