@@ -167,6 +167,11 @@ class Detached:
             raise error
 
 
+async def close_shielded(resource: Any) -> None:
+    with anyio.CancelScope(shield=True):
+        await resource.aclose()
+
+
 async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> None:
     """Close an exit stack that contains a task group.
 

@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack
 from datetime import timedelta
 from functools import partial
 from types import TracebackType
-from typing import Any, Self
+from typing import Self
 
 import anyio
 import anyio.to_thread
@@ -19,7 +19,13 @@ from attrs import evolve, fields_dict
 from distinv._util.clock import monotonic_us
 from distinv._util.deprecation import renamed_members
 from distinv._util.entropy import random_id, randomness
-from distinv._util.eventloop import Detached, close_stack, require_running_clock, task_check
+from distinv._util.eventloop import (
+    Detached,
+    close_shielded,
+    close_stack,
+    require_running_clock,
+    task_check,
+)
 from distinv._util.field_types import NUMBER_MAX
 from distinv.api.arguments import Timeout
 from distinv.api.methods import AsyncInventory
@@ -267,7 +273,7 @@ class InventoryClient(AsyncInventory):
             )
         )
         discovery = GuardedDiscovery(found, config, log_plugin_error)
-        stack.push_async_callback(_close_shielded, discovery)
+        stack.push_async_callback(close_shielded, discovery)
         if problem := await medium_problem(found, transport):
             raise ConfigError(problem)
         self_id = random_id()
@@ -702,8 +708,3 @@ class InventoryClient(AsyncInventory):
             )
         wanted = repr(server) if isinstance(server, str) else f"{server:016x}"
         raise NotFound(f"There is no server {wanted} in this cluster. Its servers are {names}.")
-
-
-async def _close_shielded(resource: Any) -> None:
-    with anyio.CancelScope(shield=True):
-        await resource.aclose()

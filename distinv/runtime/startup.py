@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
-import anyio
 from attrs import define, frozen
 
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
+from distinv._util.eventloop import close_shielded
 from distinv._util.hosts import format_address
 from distinv.discovery.api import Discovery, DiscoveryContext
 from distinv.discovery.guarded import GuardedDiscovery
@@ -31,7 +31,6 @@ from distinv.server.cluster_keys import make_endpoint
 from distinv.server.dissolving import ResetReason
 from distinv.server.engine import Engine
 from distinv.server.identity_check import IdentityCheck
-from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
 from distinv.transport.addresses import Binding, choose_binding, group_of, own_addresses
@@ -72,7 +71,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
     log = None
     if plan.log is not None:
         log = await plan.log.open()
-        stack.push_async_callback(_close_shielded, log)
+        stack.push_async_callback(close_shielded, log)
     stack.callback(inherit_owner, plan.data_dir)
     holder = _Holder(await open_resources(plan))
     stack.callback(holder.close)
@@ -150,7 +149,7 @@ async def _open_network(
         *plan.observer_group.failures,
         *(f"the discovery {plan.discovery_name} {each}" for each in discovery.failures.values()),
     ]
-    stack.push_async_callback(_close_shielded, discovery)
+    stack.push_async_callback(close_shielded, discovery)
     if problem := await medium_problem(found, transport):
         if plan.log is None and plan.settings.expect != 1:
             raise ConfigError(problem)
@@ -197,11 +196,6 @@ def _join_group(plan: Plan, transport: Transport) -> GroupListener | None:
             f"{problem}; this server will receive messages by unicast instead", "warning"
         )
         return None
-
-
-async def _close_shielded(resource: Discovery | SharedLog) -> None:
-    with anyio.CancelScope(shield=True):
-        await resource.aclose()
 
 
 def _make_endpoint(

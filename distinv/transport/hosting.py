@@ -16,7 +16,7 @@ from anyio.abc import TaskGroup
 from attrs import evolve
 
 from distinv._util.blame import blaming
-from distinv._util.eventloop import Detached
+from distinv._util.eventloop import Detached, close_shielded
 from distinv.transport.api import (
     Address,
     Datagram,
@@ -48,7 +48,7 @@ async def open_transport(
     host = _Host()
     keeper = Detached(host.run_tasks())
     await keeper.open()
-    stack.push_async_callback(_close_shielded, keeper)
+    stack.push_async_callback(close_shielded, keeper)
     with blaming("transport"):
         async with AsyncExitStack() as opening:
             opening.enter_context(host.scope)
@@ -59,11 +59,6 @@ async def open_transport(
                 return _HostedTransport(host.plugin, host)
         assert host.failure is not None, "only a failed task cancels the scope"
         raise host.failure
-
-
-async def _close_shielded(keeper: Detached) -> None:
-    with anyio.CancelScope(shield=True):
-        await keeper.aclose()
 
 
 class _Host:
