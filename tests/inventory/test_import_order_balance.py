@@ -211,3 +211,11 @@ def test_total_of_a_reinstated_order_includes_a_separate_return(shop: Shop) -> N
     for row in ("1,A,3,paid,", "1-R,A,-1,,", "1,A,3,cancelled,1", "1,A,3,paid,1"):
         counts(shop.load(f"{STATUS},returned_quantity", row, changed_orders="update"))
     assert shop.sold()[0] == 2
+
+
+@pytest.mark.parametrize(("heading", "asked"), [("Päivä", 1), ("Sold on", 1), ("Exported", 0)])
+def test_day_of_a_receipt_is_found_under_any_heading(shop: Shop, heading: str, asked: int) -> None:
+    headings = f"Receipt,{heading},SKU,Qty"
+    layout = shop.load(headings, "1,1.3.2026,A,1").layout
+    for given in (None, layout):
+        assert len(shop.load(headings, "1,2.3.2026,A,1", layout=given).questions) == asked
