@@ -347,6 +347,6 @@ async def test_http_import_takes_the_text_of_a_layout_but_no_path(call, tmp_path
     Layout.from_dict(guessed["layout"]).save(path := tmp_path / "layout.toml")
     for text in json.dumps(guessed["layout"]), path.read_text():
         report = await preview(f"guess=false&layout={quote(text)}")
-        assert (report["unconfirmed"], report["totals"]) == ([], {"main": 4})
+        assert (report["unconfirmed"], report["totals"]) == ([], {"main": {"each": "4"}})
     for text in path, "{":
         assert "must be the text of a layout" in (await preview(f"layout={text}"))["detail"]
