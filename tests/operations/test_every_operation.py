@@ -237,7 +237,7 @@ def test_command_validates_every_field(name):
 
 
 def test_incomplete_declaration_is_rejected():
-    declared = {"since": 3, "kind": Kind.SHIP, "reason": None, "across": d.Across.REJECTED}
+    declared = {"since": 3, "kind": Kind.SHIP, "reason": "sold", "across": d.Across.REJECTED}
 
     class Untouching(d.BaseOperation, frozen=True, tag=200):
         about: Metadata = NO_METADATA

@@ -130,14 +130,7 @@ class Kind(IntEnum):
 # --- operations -------------------------------------------------------------------------------
 
 
-@operation(
-    since=1,
-    right="catalogue",
-    kind=Kind.PUT_ITEM,
-    reason=None,
-    across=Across.IN_PARTS,
-    may_be_late=False,
-)
+@operation(since=1, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
 class PutItem(BaseOperation, frozen=True, tag=1):
     """Create or update a catalog entry. Fields that are None keep their current value."""
 
@@ -171,14 +164,7 @@ class PutItem(BaseOperation, frozen=True, tag=1):
         return [ItemEntry(self.sku, may_create=True)]
 
 
-@operation(
-    since=1,
-    right="catalogue",
-    kind=Kind.DELETE_ITEM,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-)
+@operation(since=1, right="catalogue", kind=Kind.DELETE_ITEM, reason=None, across=Across.REJECTED)
 class DeleteItem(BaseOperation, frozen=True, tag=2):
     sku: str
     if_version: int | None = None
@@ -193,14 +179,7 @@ class DeleteItem(BaseOperation, frozen=True, tag=2):
         return [ItemEntry(self.sku)]
 
 
-@operation(
-    since=1,
-    right="catalogue",
-    kind=Kind.PUT_LOCATION,
-    reason=None,
-    across=Across.IN_PARTS,
-    may_be_late=False,
-)
+@operation(since=1, right="catalogue", kind=Kind.PUT_LOCATION, reason=None, across=Across.IN_PARTS)
 class PutLocation(BaseOperation, frozen=True, tag=3):
     name: str
     sellable: bool = True
@@ -214,12 +193,7 @@ class PutLocation(BaseOperation, frozen=True, tag=3):
 
 
 @operation(
-    since=1,
-    right="catalogue",
-    kind=Kind.DELETE_LOCATION,
-    reason=None,
-    across=Across.IN_PARTS,
-    may_be_late=False,
+    since=1, right="catalogue", kind=Kind.DELETE_LOCATION, reason=None, across=Across.IN_PARTS
 )
 class DeleteLocation(BaseOperation, frozen=True, tag=4):
     name: str
@@ -371,13 +345,7 @@ class Transfer(BaseOperation, frozen=True, tag=9):
 
 
 @operation(
-    since=1,
-    right="sell",
-    kind=Kind.RESERVE,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-    bounded=True,
+    since=1, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED, bounded=True
 )
 class Reserve(BaseOperation, frozen=True, tag=10):
     """Reserve units until `ttl_us` after the time of the command."""
@@ -397,13 +365,7 @@ class Reserve(BaseOperation, frozen=True, tag=10):
 
 
 @operation(
-    since=1,
-    right="sell",
-    kind=Kind.EXTEND,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-    bounded=True,
+    since=1, right="sell", kind=Kind.EXTEND, reason=None, across=Across.REJECTED, bounded=True
 )
 class Extend(BaseOperation, frozen=True, tag=11):
     """Extend a reservation so that it lasts at least `ttl_us` longer, counted from now."""
@@ -421,13 +383,7 @@ class Extend(BaseOperation, frozen=True, tag=11):
 
 
 @operation(
-    since=1,
-    right="sell",
-    kind=Kind.COMMIT,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-    bounded=True,
+    since=1, right="sell", kind=Kind.COMMIT, reason=None, across=Across.REJECTED, bounded=True
 )
 class Commit(BaseOperation, frozen=True, tag=12):
     """Commit a reservation, so that it no longer expires."""
@@ -443,13 +399,7 @@ class Commit(BaseOperation, frozen=True, tag=12):
 
 
 @operation(
-    since=1,
-    right="sell",
-    kind=Kind.RELEASE,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-    bounded=True,
+    since=1, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, bounded=True
 )
 class Release(BaseOperation, frozen=True, tag=13):
     reservation: int
@@ -484,14 +434,7 @@ class Fulfill(BaseOperation, frozen=True, tag=14):
         return [OfReservation(self.reservation)]
 
 
-@operation(
-    since=1,
-    right="count",
-    kind=Kind.OPEN_COUNT,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-)
+@operation(since=1, right="count", kind=Kind.OPEN_COUNT, reason=None, across=Across.REJECTED)
 class OpenCount(BaseOperation, frozen=True, tag=15):
     location: str
     about: Metadata = NO_METADATA
@@ -509,7 +452,6 @@ class OpenCount(BaseOperation, frozen=True, tag=15):
     kind=Kind.RECORD_COUNT,
     reason=None,
     across=Across.REJECTED,
-    may_be_late=False,
     bounded=True,
 )
 class RecordCount(BaseOperation, frozen=True, tag=16):
@@ -555,14 +497,7 @@ class ApplyCount(BaseOperation, frozen=True, tag=17):
         return [OfStocktake(self.count)]
 
 
-@operation(
-    since=1,
-    right="count",
-    kind=Kind.DISCARD_COUNT,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-)
+@operation(since=1, right="count", kind=Kind.DISCARD_COUNT, reason=None, across=Across.REJECTED)
 class DiscardCount(BaseOperation, frozen=True, tag=18):
     count: int
     about: Metadata = NO_METADATA
@@ -596,12 +531,7 @@ class Reverse(BaseOperation, frozen=True, tag=19):
 
 
 @operation(
-    since=1,
-    right="catalogue",
-    kind=Kind.SET_THRESHOLDS,
-    reason=None,
-    across=Across.IN_PARTS,
-    may_be_late=False,
+    since=1, right="catalogue", kind=Kind.SET_THRESHOLDS, reason=None, across=Across.IN_PARTS
 )
 class SetThresholds(BaseOperation, frozen=True, tag=20):
     sku: str
@@ -618,14 +548,7 @@ class SetThresholds(BaseOperation, frozen=True, tag=20):
         return [ItemEntry(self.sku)]
 
 
-@operation(
-    since=3,
-    right="catalogue",
-    kind=Kind.PUT_LOCATION,
-    reason=None,
-    across=Across.IN_PARTS,
-    may_be_late=False,
-)
+@operation(since=3, right="catalogue", kind=Kind.PUT_LOCATION, reason=None, across=Across.IN_PARTS)
 class EnsureLocation(BaseOperation, frozen=True, tag=21):
     """Create a sellable location if it does not exist. An existing location is left unchanged."""
 
@@ -639,14 +562,7 @@ class EnsureLocation(BaseOperation, frozen=True, tag=21):
         return [LocationEntry(self.name)]
 
 
-@operation(
-    since=3,
-    right="operate",
-    kind=Kind.ARCHIVE,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-)
+@operation(since=3, right="operate", kind=Kind.ARCHIVE, reason=None, across=Across.REJECTED)
 class Archive(BaseOperation, frozen=True, tag=22):
     """Remove the history up to and including the command at `seq`, which a file has saved.
 
@@ -726,9 +642,7 @@ class ShipFrom(BaseOperation, frozen=True, tag=23):
         return self.sourcing.touches(self.lines, self.location)
 
 
-@operation(
-    since=3, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED, may_be_late=False
-)
+@operation(since=3, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED)
 class ReserveFrom(BaseOperation, frozen=True, tag=24):
     """`Reserve`, with a choice of locations, a safety stock or an immediate commit."""
 
@@ -748,9 +662,7 @@ class ReserveFrom(BaseOperation, frozen=True, tag=24):
         return self.sourcing.touches(self.lines, self.location)
 
 
-@operation(
-    since=3, right="sell", kind=Kind.AMEND, reason=None, across=Across.REJECTED, may_be_late=False
-)
+@operation(since=3, right="sell", kind=Kind.AMEND, reason=None, across=Across.REJECTED)
 class Amend(BaseOperation, frozen=True, tag=25):
     """Replace the open lines of a reservation. Lines with a quantity of 0 are dropped."""
 
@@ -796,9 +708,7 @@ class FulfillLines(BaseOperation, frozen=True, tag=26):
         return [_part_of(self.reservation, self.lines)]
 
 
-@operation(
-    since=3, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, may_be_late=False
-)
+@operation(since=3, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED)
 class ReleaseLines(BaseOperation, frozen=True, tag=27):
     """Release a part of a reservation."""
 
@@ -814,14 +724,7 @@ class ReleaseLines(BaseOperation, frozen=True, tag=27):
         return [_part_of(self.reservation, self.lines)]
 
 
-@operation(
-    since=3,
-    right="sell",
-    kind=Kind.BACKORDER,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-)
+@operation(since=3, right="sell", kind=Kind.BACKORDER, reason=None, across=Across.REJECTED)
 class Backorder(BaseOperation, frozen=True, tag=28):
     """Create a reservation that waits for its goods."""
 
@@ -877,14 +780,7 @@ class ReverseLines(BaseOperation, frozen=True, tag=29):
         return [OfCommand(self.seq, self.destination)]
 
 
-@operation(
-    since=3,
-    right="count",
-    kind=Kind.RECORD_COUNT,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-)
+@operation(since=3, right="count", kind=Kind.RECORD_COUNT, reason=None, across=Across.REJECTED)
 class AddToCount(BaseOperation, frozen=True, tag=30):
     """`RecordCount`, but adding to the quantities that were already recorded."""
 
@@ -899,14 +795,7 @@ class AddToCount(BaseOperation, frozen=True, tag=30):
         return [OfStocktake(self.count)]
 
 
-@operation(
-    since=3,
-    right="count",
-    kind=Kind.REMOVE_FROM_COUNT,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-)
+@operation(since=3, right="count", kind=Kind.REMOVE_FROM_COUNT, reason=None, across=Across.REJECTED)
 class RemoveFromCount(BaseOperation, frozen=True, tag=31):
     count: int
     skus: tuple[str, ...]
@@ -920,14 +809,7 @@ class RemoveFromCount(BaseOperation, frozen=True, tag=31):
         return [OfStocktake(self.count)]
 
 
-@operation(
-    since=3,
-    right="catalogue",
-    kind=Kind.PUT_ITEM,
-    reason=None,
-    across=Across.IN_PARTS,
-    may_be_late=False,
-)
+@operation(since=3, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
 class PutItemWithBarcodes(BaseOperation, frozen=True, tag=32):
     """`PutItem`, which also replaces the item's barcodes."""
 
@@ -979,13 +861,7 @@ class ApplyCountIfUnchanged(BaseOperation, frozen=True, tag=33):
 
 
 @operation(
-    since=4,
-    right="sell",
-    kind=Kind.RELEASE,
-    reason=None,
-    across=Across.REJECTED,
-    may_be_late=False,
-    bounded=True,
+    since=4, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, bounded=True
 )
 class ReleaseIfHeld(BaseOperation, frozen=True, tag=34):
     """`Release`, but rejected unless the reservation is held, or has at most `commits` commits."""

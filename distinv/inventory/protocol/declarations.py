@@ -145,7 +145,7 @@ def operation(
     kind: Kind,
     reason: str | None,
     across: Across,
-    may_be_late: bool,
+    may_be_late: bool | None = None,
     bounded: bool = False,
 ) -> Callable[[Declared], Declared]:
     """Declare an operation.
@@ -161,17 +161,20 @@ def operation(
         across: The strategy to use when the operation spans several partitions.
         may_be_late: Whether the operation moves goods at its `occurred_at`, so that a physical
             count may already contain it. Such an operation is booked through `late.Timing`.
+            Required for every operation that can change `on_hand`.
         bounded: Whether the operation changes only the levels named by its own lines or its
             reservation. A small bounded operation cannot exceed a limit partway through, so it is
             applied without an undo log.
     """
+    if reason is not None and may_be_late is None:
+        raise TypeError("an operation that can change `on_hand` must declare `may_be_late`")
 
     def declare(cls: Declared) -> Declared:
         _require_methods(cls, "check", "touches")
         if cls.__struct_fields__[-1] != "about":
             raise TypeError(f"the last field of {cls.__name__} must be `about`")
         _describe(cls, right=right, kind=kind, reason=reason, across=across, bounded=bounded)
-        cls.may_be_late = may_be_late
+        cls.may_be_late = bool(may_be_late)
         OPERATION_SINCE[cls] = since
         return cls
 
