@@ -344,3 +344,13 @@ def test_partial_reversal_reaches_the_sale_through_a_series_of_reversals(shop):
     shop.reverse(again, {"MUG": 1})
     shop.reverse(sale)
     assert shop.mugs == 20
+
+
+def test_renaming_an_item_does_not_make_its_history_more_expensive(shop, count, monkeypatch):
+    monkeypatch.setattr(timeline, "BUDGET", 1_500)
+    morning = shop.moment()
+    for _ in range(100):
+        shop.receive({"MUG": 1})
+    shop.put_item("MUG", name="Mug")
+    count(19, morning)
+    assert shop.mugs == 119

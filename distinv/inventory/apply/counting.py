@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from distinv.inventory.apply.late import expecting_more, key_of, revise_open_lines
 from distinv.inventory.apply.timeline import Booking, Count, Event, Key, Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
+from distinv.inventory.apply.units import has_kept_unit
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.history import LastCount, Recount, Subject
 from distinv.inventory.protocol.outcomes import CountLineRow
@@ -34,6 +35,7 @@ class Change(NamedTuple):
     delta: int
     last: LastCount | None
     """The level's latest valid count afterwards."""
+    before: LastCount | None
     is_overwritten: bool = False
     """Whether a `set_on_hand` that is not a count has followed, which makes `delta` meaningless."""
 
@@ -45,7 +47,8 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
     or as soon as it reaches a figure in the ledger that is already based on that count.
     """
     timeline, key = Timeline.of(transaction), key_of(cell)
-    seq, on_hand, last = cell.chain, cell.on_hand, transaction.tables.last_counts.get(key)
+    seq, on_hand, oldest = cell.chain, cell.on_hand, None
+    last = before = transaction.tables.last_counts.get(key)
     events: list[Event] = []
     is_valid: dict[int, bool] = {}
     withdrawn: set[Count] = set()
@@ -73,16 +76,21 @@ def resolve(transaction: Transaction, cell: LevelCell, new: Sequence[Event]) -> 
         if not seq and not latest:
             base = last = None
             break
-        booking = timeline.step(cell, seq)
-        more = timeline.events(booking, key)
-        if any(each.count for each in more):
-            last, is_newest = _last_before(booking, key, last, is_newest=is_newest), False
-        _, effect, at = booking.lines[key][0]
-        seq, on_hand = effect.lines[at].previous, effect.lines[at].on_hand - effect.lines[at].delta
+        if run := timeline.skip_movements(cell, seq, latest):
+            events += [Event(each.row.delta, each.moments) for each in run]
+            more, oldest = (), run[-1]
+        else:
+            booking = timeline.step(cell, seq)
+            more, oldest = timeline.events(booking, key), booking.lines[key][0]
+            if any(each.count for each in more):
+                last, is_newest = _last_before(booking, key, last, is_newest=is_newest), False
+        seq, on_hand = oldest.row.previous, oldest.row.on_hand - oldest.row.delta
+    if oldest and not has_kept_unit(transaction.tables, cell.item.sku, oldest.moments[0].seq):
+        raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key)
     later = movements_after(base, events, key)
     is_overwritten = seq != cell.chain and sum([each.overwrites for each in later]) > 0
     on_hand += sum([each.delta for each in later])
-    return Change(new, on_hand - cell.on_hand, last, is_overwritten)
+    return Change(new, on_hand - cell.on_hand, last, before, is_overwritten)
 
 
 def _is_reliable(base: Count | None, withdrawn: set[Count], undone: list[Event], key: Key) -> bool:
@@ -102,9 +110,9 @@ def _last_before(
     booking: Booking, key: Key, after: LastCount | None, *, is_newest: bool
 ) -> LastCount | None:
     """Return a level's last count as it was before a command that applied or reversed a count."""
-    for _, effect, at in booking.lines[key]:
-        if effect.recounts:
-            return effect.recounts[at].before
+    for line in booking.lines[key]:
+        if line.effect.recounts:
+            return line.effect.recounts[line.at].before
     # Protocol 3 remembered one earlier count, and forgot it when a count was reversed.
     if after and after.applied_seq == booking.record.seq and (after.earlier_seq or is_newest):
         return after.earlier()
@@ -113,17 +121,13 @@ def _last_before(
 
 def movements_after(count: Count | None, events: Iterable[Event], key: Key) -> list[Event]:
     """Return the movements that a count does not contain."""
-    later = []
-    for event in events:
-        answers = {
-            not (count and each[:2] < count[:2] and (each.is_late or each.seq < count.seq))
-            for each in (() if event.count else event.moments)
-        }
-        if len(answers) > 1:
+    movements = [each for each in events if not each.count]
+    if count is None:
+        return movements
+    for event in movements:
+        if len(event.moments) > 1 and len({each.is_in(count) for each in event.moments}) > 1:
             raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key)
-        if True in answers:
-            later.append(event)
-    return later
+    return [each for each in movements if each.moments and not each.moments[0].is_in(count)]
 
 
 def count_of(last: LastCount) -> Count:
@@ -158,11 +162,11 @@ def compared(transaction: Transaction, cell: LevelCell, line: CountLineRow) -> C
 
 def counted(transaction: Transaction, cell: LevelCell, count: Count, delta: int | None) -> Change:
     """Return the change that applies a count with a known `variance`."""
-    last = transaction.tables.last_counts.get(key_of(cell))
+    last = before = transaction.tables.last_counts.get(key_of(cell))
     # A line of protocol 2 has no seq or time. An overwritten count still contains older movements.
     if count.seq and (delta is not None or not last or count > count_of(last)):
         last = mark_of(count)
-    return Change([Event(delta or 0, (), 1, count)], delta or 0, last)
+    return Change([Event(delta or 0, (), 1, count)], delta or 0, last, before)
 
 
 def record(
@@ -185,10 +189,9 @@ def store_counts(
     """Store the levels' new last counts, and return the `recounts` of their effect."""
     last_counts, recounts = transaction.tables.last_counts, []
     for cell, change in changes.items():
-        before = last_counts.get(key := key_of(cell))
-        transaction.add_undo(last_counts.put, key, before)
-        last_counts.put(key, change.last)
-        recounts.append(Recount(before, change.last, quantity))
+        transaction.add_undo(last_counts.put, key_of(cell), change.before)
+        last_counts.put(key_of(cell), change.last)
+        recounts.append(Recount(change.before, change.last, quantity))
     return tuple(recounts)
 
 

@@ -17,7 +17,7 @@ from distinv.inventory.apply import counting, protocol_3
 from distinv.inventory.apply.allowances import Allowance, Totals
 from distinv.inventory.apply.amounts import Amounts, check_within, spread
 from distinv.inventory.apply.late import Timing, already_counted, key_of
-from distinv.inventory.apply.timeline import Booking, Timeline
+from distinv.inventory.apply.timeline import Timeline
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -105,7 +105,8 @@ def _correct(
     has_counts: bool,
 ) -> None:
     """Book a correction, so that the levels are as if the mistake had never been entered."""
-    timeline, mistake = Timeline.of(transaction), Booking(allowance.record)
+    timeline = Timeline.of(transaction)
+    mistake = timeline.index(allowance.record)
     is_last = has_counts and allowance.is_completed_by(total)
     changes: dict[LevelCell, counting.Change] = {}
     for cell, delta in deltas.items():

@@ -4,13 +4,13 @@ The ledger is in the order of entry. A back-dated movement or count has its own 
 correction has the moments of what it corrects. `counting` computes levels from these events.
 
 A command may read only a limited amount of history. The cost depends on the records alone, and not
-on how a server has stored or cached them, so all servers reject the same commands.
+on how a server has stored or cached them, so all servers reject the same commands. A server sends
+no heartbeats meanwhile, so the budget must take well under `Timing.suspect_floor_us` to spend.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
 import msgspec
@@ -24,6 +24,7 @@ from distinv.inventory.protocol.history import (
     RETURNED,
     Counted,
     Effect,
+    LineEffect,
     PartlyReversed,
     Record,
     Reversed,
@@ -43,15 +44,22 @@ BUDGET = 200_000
 _RECORD_COST, _EVENT_COST, _BLOCK_COST = 4, 4, 80
 _BLOCK_SEQS = 64
 _OVERWRITING = Kind.SET_ON_HAND, Kind.APPLY_COUNT
+_PLAIN = LATE_KINDS - {Kind.REVERSE}
 _DEPTH_MAX = 50
 """Maximum length of a series of reversals in which each reverses the one before."""
 
 
-class Moment(NamedTuple):
+class Moment(msgspec.Struct, frozen=True, gc=False):
     time_us: int
     seq: int
     is_late: bool
     """Whether a count that was entered earlier can contain the event."""
+
+    def is_in(self, count: Count) -> bool:
+        """Return whether a count contains the event. Equal times go by the order of entry."""
+        if self.seq < count.seq:
+            return self.time_us <= count.time_us
+        return self.is_late and self.time_us < count.time_us
 
 
 class Count(NamedTuple):
@@ -73,37 +81,49 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     count: Count | None = None
 
 
-class Booking:
+class Line(msgspec.Struct, frozen=True, gc=False):
+    """A line of a ledger record."""
+
+    effect: Effect
+    number: int
+    """The index of the effect in its record."""
+    at: int
+    """The index of the line in its effect."""
+    row: LineEffect
+    moments: tuple[Moment]
+
+
+class Booking(msgspec.Struct, gc=False):
     """A ledger record, indexed by level."""
 
-    def __init__(self, record: Record) -> None:
-        self.record = record
-        self.events: dict[Key, list[Event]] = {}
-        self.lines: dict[Key, list[tuple[int, Effect, int]]] = {}
-        """Each line as the index of its effect, that effect, and its index in the effect."""
-        self.counted_at: dict[Key, list[int]] = {}
-        """The indexes of the effects that counted each level."""
-        self.length = 0
-        self.extend(record.effects)
+    record: Record
+    lines: dict[Key, tuple[Line, ...]] = {}
+    events: dict[Key, list[Event]] = {}
+    counted_at: dict[Key, list[int]] = {}
+    """The indexes of the effects that counted each level."""
+    length: int = 0
 
     def extend(self, effects: Iterable[Effect]) -> None:
         self.events.clear()
-        for effect in effects:
-            subject, number = effect.subject, self.length
-            self.length += 1
+        for number, effect in enumerate(effects, self.length):
+            subject, self.length = effect.subject, number + 1
             if effect.kind not in NON_MOVING_KINDS:
-                for at, line in enumerate(effect.lines):
-                    key = line.sku, line.location
-                    self.lines.setdefault(key, []).append((number, effect, at))
+                moments = (_moment_of(self.record, effect),)
+                for at, row in enumerate(effect.lines):
+                    key, line = (row.sku, row.location), Line(effect, number, at, row, moments)
+                    self.lines[key] = (*self.lines[key], line) if key in self.lines else (line,)
                     if type(subject) is Counted:
                         self.counted_at.setdefault(key, []).append(number)
-            elif isinstance(subject, CountRow) and effect.kind == Kind.RECORD_COUNT:
+            elif type(subject) is CountRow and effect.kind == Kind.RECORD_COUNT:
                 for each in subject.lines:
                     self.counted_at.setdefault((each.sku, subject.location), []).append(number)
 
-    @cached_property
-    def is_sale(self) -> bool:
-        return is_sale(self.record)
+
+def _moment_of(record: Record, effect: Effect) -> Moment:
+    stated = effect.about.occurred
+    if type(stated) is int and stated < record.time_us and effect.kind in LATE_KINDS:
+        return Moment(stated, record.seq, late_time(effect.about, record.time_us) != NEVER)
+    return Moment(record.time_us, record.seq, False)
 
 
 class Timeline:
@@ -117,6 +137,7 @@ class Timeline:
         self._bookings = {current.seq: Booking(current)}
         self._rows: dict[int, Row] = {}
         self._blocks: set[int] = set()
+        self._sales: dict[int, bool] = {}
         self._stocktakes: dict[int, dict[str, CountLineRow]] = {}
         self._earlier: dict[int, int] = {}
         """The highest seq that is known to be older than each time."""
@@ -145,8 +166,14 @@ class Timeline:
             if effect.kind != Kind.KEY:  # Servers that began with schema 2 disagree about keys.
                 cost += _RECORD_COST + len(effect.lines) + len(getattr(effect.subject, "lines", ()))
         self.charge(cost)
-        known = self._bookings[seq] = Booking(record)
-        return known
+        return self.index(record)
+
+    def index(self, record: Record) -> Booking:
+        """Return the booking of a record that has been read and charged."""
+        if (booking := self._bookings.get(record.seq)) is None:
+            booking = self._bookings[record.seq] = Booking(record)
+            booking.extend(record.effects)
+        return booking
 
     def is_before(self, seq: int, count: Count) -> bool:
         """Return whether the command at `seq` was certainly entered before a count happened."""
@@ -164,21 +191,34 @@ class Timeline:
 
     def step(self, cell: LevelCell, seq: int) -> Booking:
         """Return a command in a level's chain, or reject the command if it cannot be used."""
-        item, ledger, booking = cell.item, self._transaction.tables.ledger, self.booking(seq)
+        booking = self.booking(seq)
         self.charge(_EVENT_COST)
         if booking is None or seq < self._salvage.seq or key_of(cell) not in booking.lines:
             raise OperationRejected(Reason.HISTORY_MISSING, *key_of(cell))
-        if item.version >= seq:
-            self.charge(4 * _RECORD_COST)
-            if ledger.had_other_unit(item.sku, item.unit, item.scale, seq):
-                raise OperationRejected(Reason.HISTORY_UNCERTAIN, *key_of(cell))
         return booking
+
+    def skip_movements(self, cell: LevelCell, seq: int, count: Count | None) -> list[Line]:
+        """Return the run of ordinary movements from `seq` back that were entered after a count.
+
+        Most of a history consists of these, and none of them can end the search for a count.
+        """
+        key, run = key_of(cell), []
+        since_us = count.time_us if count else -1
+        floor = max(self._salvage.seq, self._earlier.get(since_us, 0))
+        while seq > floor and (booking := self.booking(seq)) and booking.record.time_us > since_us:
+            lines = booking.lines.get(key, ())
+            if len(lines) != 1 or booking.counted_at or lines[0].effect.kind not in _PLAIN:
+                break
+            self.charge(_EVENT_COST)
+            run.append(lines[0])
+            seq = lines[0].row.previous
+        return run
 
     def was_stocked(self, cell: LevelCell) -> bool:
         """Return whether a level may ever have had stock."""
         seq = cell.chain
         while seq and not cell.on_hand and (booking := self.booking(seq)):
-            lines = [effect.lines[at] for _, effect, at in booking.lines.get(key_of(cell), ())]
+            lines = [each.row for each in booking.lines.get(key_of(cell), ())]
             self.charge(len(lines))
             if not lines or any(line.delta for line in lines):
                 break
@@ -213,20 +253,16 @@ class Timeline:
 
     def _read(self, booking: Booking, key: Key, depth: int) -> Iterator[Event]:
         record, counts = booking.record, booking.counted_at.get(key)
-        for number, effect, at in booking.lines[key]:
-            delta, subject, stated = effect.lines[at].delta, effect.subject, effect.about.occurred
-            if type(stated) is int and stated < record.time_us and effect.kind in LATE_KINDS:
-                own = Moment(stated, record.seq, late_time(effect.about, record.time_us) != NEVER)
-            else:
-                own = Moment(record.time_us, record.seq, False)
-            moments: tuple[Moment, ...] = (own,)
-            if counts and number < counts[-1]:  # It precedes a count in the same command.
-                earlier = own._replace(seq=own.seq - 1)
-                moments = (earlier,) if number < counts[0] else (earlier, own)
-            if isinstance(subject, (Reversed, PartlyReversed)):
-                yield from self._reversal(effect, subject.seq, at, moments, depth)
+        for line in booking.lines[key]:
+            effect, delta, (own,) = line.effect, line.row.delta, line.moments
+            moments: tuple[Moment, ...] = line.moments
+            if counts and line.number < counts[-1]:  # It precedes a count in the same command.
+                earlier = Moment(own.time_us, own.seq - 1, own.is_late)
+                moments = (earlier,) if line.number < counts[0] else (earlier, own)
+            if isinstance(effect.subject, (Reversed, PartlyReversed)):
+                yield from self._reversal(effect, effect.subject.seq, line.at, moments, depth)
             elif effect.kind in _OVERWRITING:
-                count = self._count(record, effect, at)
+                count = self._count(record, effect, line.at)
                 yield Event(delta, (Moment(*count[:2], True),) if count else moments, 1, count)
             elif effect.kind != Kind.ALREADY_COUNTED:
                 yield Event(delta, moments)
@@ -243,10 +279,12 @@ class Timeline:
             if effect.recounts:
                 raise OperationRejected(Reason.HISTORY_MISSING, *key)
             return [Event(line.delta, (Moment(0, 0, True), *moments))]
+        if seq not in self._sales:
+            self._sales[seq] = is_sale(original.record)
         # Protocol 3 did not record `is_return`.
-        if key not in original.lines or (reason not in ("", "correction") and original.is_sale):
+        if key not in original.lines or (reason not in ("", "correction") and self._sales[seq]):
             return [Event(line.delta, moments)]
-        if reason and effect.is_return is None and original.is_sale:
+        if reason and effect.is_return is None and self._sales[seq]:
             # With a location, this "correction" was a return, and the ledger does not say so.
             sold = self.events(original, key, depth + 1) if line.delta else []
             return [Event(line.delta, (*moments, *[at for each in sold for at in each.moments]))]
