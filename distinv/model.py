@@ -334,7 +334,7 @@ class Receipt(_LazyLevels):
     For a reversed count, it is the negated variance minus the real change.
     """
     superseded: tuple[CountLine, ...] = field(default=(), kw_only=True)
-    """Lines that `apply_count` skipped, because a later count or `set_on_hand` replaced them."""
+    """Counts that `apply_count` or `set_on_hand` skipped, because the level was set later."""
 
 
 def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Receipt:

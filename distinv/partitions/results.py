@@ -32,6 +32,7 @@ def merged(outcomes: Collection[Accepted]) -> Accepted:
         tuple(replace(row, version=NO_SEQ) for each in outcomes for row in each.locations),
         all(each.replayed for each in outcomes),
         tuple(row for each in outcomes for row in each.reservations),
+        tuple(row for each in outcomes for row in each.counts),
         already_counted=tuple(row for each in outcomes for row in each.already_counted),
     )
 

@@ -354,3 +354,12 @@ def test_renaming_an_item_does_not_make_its_history_more_expensive(shop, count, 
     shop.put_item("MUG", name="Mug")
     count(19, morning)
     assert shop.mugs == 119
+
+
+@pytest.mark.parametrize("reason", ["count", "correction"])
+def test_receipt_lists_a_superseded_set_on_hand_also_when_it_is_replayed(shop, reason):
+    about = {"reason": "count", "occurred_at": shop.moment(), "idempotency_key": "monday"}
+    assert not shop.set_on_hand("MUG", 20, force=True, reason=reason).superseded
+    for _ in range(2):
+        (line,) = shop.set_on_hand("MUG", 18, force=True, **about).superseded
+        assert (line.sku, line.counted, line.superseded, shop.mugs) == ("MUG", 18, True, 20)

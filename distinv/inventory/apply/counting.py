@@ -19,8 +19,7 @@ from distinv.inventory.apply.late import expecting_more, key_of, revise_open_lin
 from distinv.inventory.apply.timeline import Booking, Count, Event, Key, Timeline
 from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.apply.units import has_kept_unit
-from distinv.inventory.protocol.commands import Operation
-from distinv.inventory.protocol.history import LastCount, Recount, Subject
+from distinv.inventory.protocol.history import LastCount, Recount
 from distinv.inventory.protocol.outcomes import CountLineRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
@@ -169,29 +168,15 @@ def counted(transaction: Transaction, cell: LevelCell, count: Count, delta: int 
     return Change([Event(delta or 0, (), 1, count)], delta or 0, last, before)
 
 
-def record(
-    transaction: Transaction,
-    operation: Operation,
-    subject: Subject,
-    changes: Mapping[LevelCell, Change],
-    quantity: int = 0,
-) -> None:
-    """Record an operation that applies counts. The caller has checked the stock."""
-    shifts = [(cell, change.delta, 0, 0) for cell, change in changes.items()]
-    transaction.record(operation.kind, operation.about, shifts, subject)
-    transaction.annotate(store_counts(transaction, changes, quantity))
-    update_open_lines(transaction, changes)
-
-
 def store_counts(
-    transaction: Transaction, changes: Mapping[LevelCell, Change], quantity: int = 0
+    transaction: Transaction, changes: Mapping[LevelCell, Change]
 ) -> tuple[Recount, ...]:
     """Store the levels' new last counts, and return the `recounts` of their effect."""
     last_counts, recounts = transaction.tables.last_counts, []
     for cell, change in changes.items():
         transaction.add_undo(last_counts.put, key_of(cell), change.before)
         last_counts.put(key_of(cell), change.last)
-        recounts.append(Recount(change.before, change.last, quantity))
+        recounts.append(Recount(change.before, change.last))
     return tuple(recounts)
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from distinv.inventory.apply import counting, protocol_3
-from distinv.inventory.apply.late import Timing, count_time, revise_open_lines
+from distinv.inventory.apply.late import Timing, count_time, key_of, revise_open_lines
 from distinv.inventory.apply.timeline import Count
 from distinv.inventory.apply.transaction import (
     OperationRejected,
@@ -35,7 +35,7 @@ from distinv.inventory.protocol.commands import (
     Ship,
     Transfer,
 )
-from distinv.inventory.protocol.history import Counted
+from distinv.inventory.protocol.history import Counted, superseded_count
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ThresholdRow
 from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
@@ -110,10 +110,17 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
 def _count(transaction: Transaction, operation: SetOnHand, cell: LevelCell) -> None:
     time_us = count_time(transaction, operation.about)
     count = Count(time_us, transaction.seq, transaction.seq, operation.quantity)
-    change = counting.counted(transaction, cell, count, counting.variance(transaction, cell, count))
+    delta = counting.variance(transaction, cell, count)
+    change = counting.counted(transaction, cell, count, delta)
     check_available([(cell, -change.delta)])
     check_overflow(transaction, cell, change.delta)
-    counting.record(transaction, operation, Counted(time_us), {cell: change}, operation.quantity)
+    shifts = [(cell, change.delta, 0, 0)]
+    transaction.record(operation.kind, operation.about, shifts, Counted(time_us))
+    (recount,) = counting.store_counts(transaction, {cell: change})
+    transaction.annotate((replace(recount, quantity=count.quantity, is_superseded=delta is None),))
+    if delta is None:
+        transaction.subjects.append(superseded_count(*key_of(cell), count.quantity, cell.on_hand))
+    counting.update_open_lines(transaction, {cell: change})
 
 
 @applies(Transfer)

@@ -169,7 +169,10 @@ def _apply_count(transaction: Transaction, operation: ApplyCount | ApplyCountIfU
         return
     applied |= _outdated(transaction, row)
     results = {cell: _change_of(transaction, cell, line) for cell, line in applied.items()}
-    counting.record(transaction, operation, subject, results)
+    shifts = [(cell, change.delta, 0, 0) for cell, change in results.items()]
+    transaction.record(operation.kind, operation.about, shifts, subject)
+    transaction.annotate(counting.store_counts(transaction, results))
+    counting.update_open_lines(transaction, results)
 
 
 applies(ApplyCount)(_apply_count)

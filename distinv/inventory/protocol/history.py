@@ -23,7 +23,9 @@ from distinv.inventory.protocol.commands import Kind as Kind
 from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.outcomes import (
     Accepted,
+    CountLineRow,
     CountRow,
+    CountState,
     ItemRow,
     LevelRow,
     LocationRow,
@@ -124,8 +126,10 @@ class Recount(ArrayStruct, frozen=True):
 
     before: LastCount | None
     after: LastCount | None
-    quantity: int
-    """The quantity that a `set_on_hand` counted, and otherwise 0."""
+    quantity: int = 0
+    """The quantity that a `set_on_hand` counted."""
+    is_superseded: bool = False
+    """Whether that `set_on_hand` had no effect."""
 
 
 Subject: TypeAlias = (
@@ -183,6 +187,12 @@ def with_subjects(accepted: Accepted, subjects: Sequence[Subject]) -> Accepted:
     )
 
 
+def superseded_count(sku: str, location: str, counted: int, on_hand: int) -> CountRow:
+    """Return a superseded `set_on_hand` as outcomes report it: an applied stocktake with id 0."""
+    line = CountLineRow(sku, counted, on_hand, superseded=True)
+    return CountRow(0, location, CountState.APPLIED, (line,), 0, "", 0)
+
+
 def replayed_outcome(record: Record) -> Accepted:
     """Rebuild a command's outcome from its ledger record, and mark it as replayed."""
     levels: dict[tuple[str, str], LevelRow] = {}
@@ -212,7 +222,13 @@ def replayed_outcome(record: Record) -> Accepted:
             for line in effect.lines
         ),
     )
-    subjects = [effect.subject for effect in record.effects if effect.subject is not None]
+    subjects: list[Subject] = []
+    for effect in record.effects:
+        if effect.recounts and effect.recounts[0].is_superseded:
+            line, counted = effect.lines[0], effect.recounts[0].quantity
+            subjects.append(superseded_count(line.sku, line.location, counted, line.on_hand))
+        elif effect.subject is not None:
+            subjects.append(effect.subject)
     return with_subjects(accepted, subjects)
 
 

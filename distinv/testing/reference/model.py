@@ -109,7 +109,6 @@ class ReferenceModel:
         self.state, state.history[state.seq] = state, effects
         self._report_change()
         self._report_signals()
-        counts = [row for table, row in effects.subjects if table == "counts"]
         receipt = {
             "seq": state.seq,
             "at": state.time_us,
@@ -121,9 +120,7 @@ class ReferenceModel:
                 {"sku": entry["sku"], "quantity": -entry["delta"], "location": entry["location"]}
                 for entry in matching(effects.entries, kind="already_counted")
             ],
-            "superseded": [
-                line for row in matching(counts, state="applied") for line in row["lines"]
-            ],
+            "superseded": effects.superseded,
         }
         result = Result(receipt, receipt if value is None else value, effects.subjects)
         if key is not None:

@@ -126,6 +126,8 @@ class Effects:
     """The units of each count or reversal where it moved nothing, with any reversed seq."""
     counted: set[LevelKey] = Factory(set)
     """The levels of the operations that applied or withdrew counts."""
+    superseded: list[Row] = Factory(list)
+    """The counted lines that the command skipped."""
     requeued: set[int] = Factory(set)
     """The ids of the reservations whose quantities were set or changed."""
     touched_by: set[int] = Factory(set)

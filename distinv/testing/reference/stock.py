@@ -135,6 +135,7 @@ def set_on_hand(
     state.remember(key, *result.events)
     state.move({key: result.delta})
     if is_by_rule:
+        state.effects.superseded += [line] if line["superseded"] else []
         settle(state, {key: result})
         return
     state.effects.moments[key] = Moment(state.seq)

@@ -150,6 +150,7 @@ def apply_count(
     state.effects.counted |= outcomes.keys()
     state.effects.unmoved.append((0, dict.fromkeys(outcomes, 1)))
     put_count(state, row | {"state": "applied"}, outdated)
+    state.effects.superseded += outdated
     if is_by_rule:
         settle(state, outcomes)
         return
