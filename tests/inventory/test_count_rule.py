@@ -363,3 +363,42 @@ def test_receipt_lists_a_superseded_set_on_hand_also_when_it_is_replayed(shop, r
     for _ in range(2):
         (line,) = shop.set_on_hand("MUG", 18, force=True, **about).superseded
         assert (line.sku, line.counted, line.superseded, shop.mugs) == ("MUG", 18, True, 20)
+
+
+def apply_after_upgrade(steps_of):
+    """Run commands an hour apart under protocol 3, and apply their stocktake under protocol 4."""
+    log, hour = Log(), 3_600_000_000
+    log.append(ClusterSettings(3))
+    opening = [calls.put_item("MUG"), calls.receive({"MUG": 20}), calls.open_count()]
+    steps = [calls.execute(opening), *steps_of(datetime_of(log.now_us + hour + 1))]
+    for nonce, call in enumerate(steps, 1):
+        log.now_us += hour
+        log.send(log.open(nonce), 1, call)
+    log.append(ClusterSettings(4))
+    result = outcome(log.send(log.open(999), 1, calls.apply_count(1)))
+    assert log.machine.problems() == []
+    return result
+
+
+def test_back_dated_line_of_protocol_3_keeps_later_sales_or_is_rejected(monkeypatch):
+    def steps(morning):
+        sales = [calls.purchase({"MUG": 1})] * 5
+        return [*sales, calls.record_count(1, {"MUG": 19}, occurred_at=morning)]
+
+    assert apply_after_upgrade(steps).levels[0].on_hand == 14
+    monkeypatch.setattr(timeline, "BUDGET", 100)
+    assert apply_after_upgrade(steps).reason == Reason.HISTORY_TOO_LONG
+
+
+def test_line_that_protocol_3_superseded_by_an_earlier_count_is_applied():
+    def steps(morning):
+        earlier = calls.set_on_hand("MUG", 18, force=True, reason="count", occurred_at=morning)
+        return [calls.record_count(1, {"MUG": 11}), earlier]
+
+    assert apply_after_upgrade(steps).levels[0].on_hand == 11
+
+
+def test_ordinary_line_of_protocol_3_does_not_need_the_later_history(monkeypatch):
+    monkeypatch.setattr(timeline, "BUDGET", 100)
+    steps = [calls.record_count(1, {"MUG": 19}), *[calls.purchase({"MUG": 1})] * 5]
+    assert apply_after_upgrade(lambda _: steps).levels[0].on_hand == 14

@@ -6,15 +6,15 @@ is applied, so the shop can stay open. `counting` keeps that difference current 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
-import msgspec
+from msgspec.structs import replace
 
 from distinv.inventory.apply import counting, protocol_3
 from distinv.inventory.apply.holds import release
 from distinv.inventory.apply.late import Timing, count_time
-from distinv.inventory.apply.timeline import Count
+from distinv.inventory.apply.timeline import Count, Timeline
 from distinv.inventory.apply.transaction import (
     OperationRejected,
     Transaction,
@@ -23,12 +23,14 @@ from distinv.inventory.apply.transaction import (
     shortage_rejection,
     shortages,
 )
-from distinv.inventory.apply.units import check_counted_unit, measure_of
+from distinv.inventory.apply.units import BY_RULE, check_counted_unit, measure_of
 from distinv.inventory.protocol.commands import (
+    NO_METADATA,
     AddToCount,
     ApplyCount,
     ApplyCountIfUnchanged,
     DiscardCount,
+    Kind,
     OpenCount,
     RecordCount,
     RemoveFromCount,
@@ -87,15 +89,16 @@ def _record_count(transaction: Transaction, operation: RecordCount | AddToCount)
             measure = measure_of(transaction, cell.item)
             new = CountLineRow(sku, quantity, cell.on_hand, measure, *moment)
             if transaction.protocol >= Since.ONE_COUNT_RULE:
+                new = replace(new, measure=measure | BY_RULE)
                 lines[sku] = counting.compared(transaction, cell, new)
             else:
-                lines[sku] = msgspec.structs.replace(new, superseded=timing.is_counted(cell))
+                lines[sku] = replace(new, superseded=timing.is_counted(cell))
     together = recorded | lines
     if len(together) > transaction.limits.lines_per_command:
         raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)
     transaction.weight += len(together)
     _change(transaction, row, lines=tuple([together[sku] for sku in sorted(together)]))
-    part = msgspec.structs.replace(row, version=transaction.seq, lines=tuple(lines.values()))
+    part = replace(row, version=transaction.seq, lines=tuple(lines.values()))
     transaction.record(operation.kind, operation.about, subject=part)
 
 
@@ -116,7 +119,7 @@ def _added(
         raise OperationRejected(Reason.LINE_SUPERSEDED, line.sku)
     if line.counted + quantity > transaction.limits.level_max:
         raise OperationRejected(Reason.LEVEL_OVERFLOW, line.sku, cell.location.name)
-    return msgspec.structs.replace(line, counted=line.counted + quantity)
+    return replace(line, counted=line.counted + quantity)
 
 
 @applies(RemoveFromCount)
@@ -129,7 +132,7 @@ def _remove_from_count(transaction: Transaction, operation: RemoveFromCount) -> 
     removed = tuple([lines.pop(sku) for sku in sorted(set(operation.skus))])
     transaction.weight += len(lines)
     _change(transaction, row, lines=tuple(lines.values()))
-    part = msgspec.structs.replace(row, version=transaction.seq, lines=removed)
+    part = replace(row, version=transaction.seq, lines=removed)
     transaction.record(operation.kind, operation.about, subject=part)
 
 
@@ -138,6 +141,8 @@ def _apply_count(transaction: Transaction, operation: ApplyCount | ApplyCountIfU
     if isinstance(operation, ApplyCountIfUnchanged) and operation.if_version != row.version:
         values = row.id, row.version, operation.if_version
         raise OperationRejected(Reason.COUNT_VERSION, *values, detail=CurrentVersion(row.version))
+    if transaction.protocol >= Since.ONE_COUNT_RULE:
+        row = _with_old_lines_revised(transaction, row)
     level = transaction.tables.level
     applied = {level(line.sku, row.location): line for line in row.lines if not line.superseded}
     changes = [(cell, line.counted - line.expected) for cell, line in applied.items()]
@@ -162,12 +167,13 @@ def _apply_count(transaction: Transaction, operation: ApplyCount | ApplyCountIfU
     ended = _end(transaction, row, CountState.APPLIED)
     shifts = [(cell, delta, 0, 0) for cell, delta in changes]
     superseded = tuple([line for line in row.lines if line.superseded])
-    subject = msgspec.structs.replace(ended, lines=superseded)
+    subject = replace(ended, lines=superseded)
     if transaction.protocol < Since.ONE_COUNT_RULE:
         transaction.record(operation.kind, operation.about, shifts, subject)
         protocol_3.settle(transaction, applied)
         return
-    applied |= _outdated(transaction, row)
+    # A superseded line applies if its successor is reversed.
+    applied.update(_comparable(transaction, row.location, superseded))
     results = {cell: _change_of(transaction, cell, line) for cell, line in applied.items()}
     shifts = [(cell, change.delta, 0, 0) for cell, change in results.items()]
     transaction.record(operation.kind, operation.about, shifts, subject)
@@ -179,16 +185,32 @@ applies(ApplyCount)(_apply_count)
 applies(ApplyCountIfUnchanged)(_apply_count)
 
 
-def _outdated(transaction: Transaction, row: CountRow) -> dict[LevelCell, CountLineRow]:
-    """Return the superseded lines that would apply if their successor were reversed."""
-    tables, found = transaction.tables, {}
-    for line in row.lines if tables.find_location(row.location) else ():
-        if line.superseded and line.seq and (item := tables.find_item(line.sku)):
-            last = tables.last_counts.get((line.sku, row.location))
+def _with_old_lines_revised(transaction: Transaction, row: CountRow) -> CountRow:
+    """Compare the back-dated and superseded lines of protocol 3, which ignored their times."""
+    old, revised = [line for line in row.lines if not line.measure & BY_RULE], {}
+    for cell, line in _comparable(transaction, row.location, old):
+        entered = None if line.superseded else Timeline.of(transaction).booking(line.seq)
+        is_right = entered and entered.record.time_us == line.time_us
+        if not is_right and (new := counting.compared(transaction, cell, line)) != line:
+            revised[line.sku] = new
+    if revised:
+        _change(transaction, row, lines=tuple([revised.get(each.sku, each) for each in row.lines]))
+        part = replace(row, version=transaction.seq, lines=tuple(revised.values()))
+        transaction.record(Kind.REVISE_COUNT, NO_METADATA, subject=part)
+    return _find(transaction, row.id)
+
+
+def _comparable(
+    transaction: Transaction, location: str, lines: Iterable[CountLineRow]
+) -> Iterator[tuple[LevelCell, CountLineRow]]:
+    """Yield the lines that have a moment of their own, and whose level exists in the same unit."""
+    tables = transaction.tables
+    for line in lines if tables.find_location(location) else ():
+        if line.seq and (item := tables.find_item(line.sku)):
+            last = tables.last_counts.get((line.sku, location))
             is_tied = last and (line.time_us, line.seq) == (last.time_us, last.seq)
-            if not is_tied and line.measure == measure_of(transaction, item):
-                found[tables.level(line.sku, row.location)] = line
-    return found
+            if not is_tied and line.measure & ~BY_RULE == measure_of(transaction, item):
+                yield tables.level(line.sku, location), line
 
 
 def _change_of(transaction: Transaction, cell: LevelCell, line: CountLineRow) -> counting.Change:
@@ -252,10 +274,10 @@ def _find(transaction: Transaction, number: int) -> CountRow:
 def _end(transaction: Transaction, row: CountRow, state: CountState) -> CountRow:
     """Close a stocktake, and return its row without the lines, for the ledger."""
     _change(transaction, row, state=state)
-    return msgspec.structs.replace(row, version=transaction.seq, state=state, lines=())
+    return replace(row, version=transaction.seq, state=state, lines=())
 
 
 def _change(transaction: Transaction, row: CountRow, **fields: Any) -> None:
     counts = transaction.tables.counts
     transaction.add_undo(counts.restore, row.id, row, counts.last)
-    counts.put(msgspec.structs.replace(row, version=transaction.seq, **fields))
+    counts.put(replace(row, version=transaction.seq, **fields))

@@ -21,6 +21,8 @@ from distinv.wire.versions import Since
 
 _SCALES = 256
 """Radix for packing the scale into the lowest byte of `CountLineRow.measure`."""
+BY_RULE = 1 << 41
+"""The bit of `CountLineRow.measure` that marks a line as recorded under protocol 4 or later."""
 
 
 def converted_reorder_point(
@@ -81,5 +83,5 @@ def check_counted_unit(transaction: Transaction, line: CountLineRow, item: ItemC
     """Reject the stocktake if the line was counted in a different unit or scale."""
     if line.measure % _SCALES != item.scale:
         raise OperationRejected(Reason.SCALE_CHANGED, item.sku, detail=CurrentVersion(item.version))
-    if line.measure >= _SCALES and line.measure != measure_of(transaction, item):
+    if line.measure >= _SCALES and line.measure & ~BY_RULE != measure_of(transaction, item):
         raise OperationRejected(Reason.UNIT_CHANGED, item.sku, detail=CurrentVersion(item.version))

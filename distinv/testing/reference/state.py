@@ -172,6 +172,8 @@ class State:
     """
     counted_at: dict[tuple[int, str], Moment] = Factory(dict)
     """When each stocktake line was counted."""
+    entered_in: dict[tuple[int, str], int] = Factory(dict)
+    """The protocol under which each stocktake line was recorded."""
     applied_counts: dict[LevelKey, AppliedCounts] = Factory(dict)
     """The physical counts of each level, each with the seq of the command that applied it."""
     count_steps: dict[tuple[LevelKey, float], list[int]] = Factory(dict)

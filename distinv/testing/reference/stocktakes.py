@@ -83,6 +83,7 @@ def record_count(state: State, count: int, lines: Lines, add: bool = False) -> l
         unit, scale = state.unit(sku)
         state.counted_in[count, sku] = unit if state.protocol >= Since.UNITS else None, scale
         state.counted_at[count, sku] = count_moment(state)
+        state.entered_in[count, sku] = state.protocol
         key, line = (sku, location), count_line(sku, counted, expected)
         if state.protocol >= Since.ONE_COUNT_RULE:
             new.append(compared(state, key, line, count_moment(state)))
@@ -121,6 +122,9 @@ def apply_count(
 ) -> None:
     row = _open_count(state, count)
     check_version(row, if_version)
+    if changed := [new for old in row["lines"] if (new := _upgraded(state, row, old)) != old]:
+        put_lines(state, row, changed)
+        row = state.counts[count]
     lines = matching(row["lines"], superseded=False)
     variances = {(line["sku"], row["location"]): line["variance"] for line in lines}
     state.check_known(variances)
@@ -142,7 +146,7 @@ def apply_count(
     state.check_free(missing)
     is_by_rule, outcomes = state.protocol >= Since.ONE_COUNT_RULE, {}
     outdated = matching(row["lines"], superseded=True)
-    for line in lines + [each for each in outdated if is_by_rule and _may_revive(state, row, each)]:
+    for line in lines + [each for each in outdated if is_by_rule and _comparable(state, row, each)]:
         key = line["sku"], row["location"]
         outcomes[key] = applied(state, key, line, state.counted_at[count, key[0]])
         state.remember(key, *outcomes[key].events)
@@ -167,8 +171,21 @@ def apply_count(
     revise_open_lines(state, revise)
 
 
-def _may_revive(state: State, count: Row, line: Row) -> bool:
-    """Return whether a superseded line would apply if its successor were reversed."""
+def _upgraded(state: State, count: Row, line: Row) -> Row:
+    """Compare a line of protocol 3 again if it is superseded, or may be back-dated."""
+    own = count["id"], line["sku"]
+    at, is_old = (
+        state.counted_at[own],
+        state.entered_in[own] < Since.ONE_COUNT_RULE <= state.protocol,
+    )
+    is_prompt = at.seq in state.history and state.history[int(at.seq)].time_us == at.time_us
+    if is_old and (line["superseded"] or not is_prompt) and _comparable(state, count, line):
+        return compared(state, (line["sku"], count["location"]), line, at)
+    return line
+
+
+def _comparable(state: State, count: Row, line: Row) -> bool:
+    """Return whether a line has a moment of its own, and its level exists in the same unit."""
     sku, location = line["sku"], count["location"]
     at, last = (
         state.counted_at[count["id"], sku],
