@@ -11,8 +11,10 @@ import msgspec
 import pytest
 
 from distinv.errors import ConfigError
+from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.testing.torture.checker import check
 from distinv.testing.torture.history import Call, read_history, write_history
+from distinv.testing.torture.recorder import _failed
 
 History = list[Call]
 
@@ -397,3 +399,12 @@ def test_history_allows_invalid_arguments_if_the_command_was_never_sent(tmp_path
 def test_read_history_reports_a_missing_file(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"cannot read the history .*: No such file"):
         read_history(tmp_path / "none")
+
+
+def test_only_a_command_that_reads_history_may_be_rejected_for_its_length() -> None:
+    history, (answer, _) = valid_history(), _failed(error_of(Reason.HISTORY_TOO_LONG))
+    undo = {"operations": [{"operation": "reverse", "arguments": {"seq": 3}}], "reference": "R4"}
+    history[4] = call("desk", (21, 25), "execute", undo, answer, 5)
+    assert check(history).ok
+    history[4] = call("desk", (21, 25), "ship", lines("R4", a=9), answer, 5)
+    assert not check(history).ok

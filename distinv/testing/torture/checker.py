@@ -107,6 +107,14 @@ def _operations(call: Call) -> list[Operation]:
     return operations
 
 
+def _is_over_budget(call: Call) -> bool:
+    """Return whether a command that reads history hit the limit, which the model cannot predict."""
+    return call.answer.get("reason") == "history_too_long" and any(
+        name in ("reverse", "apply_count") or arguments.get("occurred_at")
+        for name, arguments in _operations(call)
+    )
+
+
 @cache
 def _parameters(name: str) -> list[str]:
     return [*signature(COMMANDS[name].run).parameters, "reason", "occurred_at", "late"][1:]
@@ -145,6 +153,9 @@ class _Checker:
             call = placement.call
             self.model.skip(seq=seq - 1)
             try:
+                if not placement.accepted and _is_over_budget(call):
+                    self.entries[seq] = ()
+                    continue
                 result = self.model.execute(_operations(call))
             except (AttributeError, KeyError, TypeError, ValueError) as error:
                 self._report("history", f"invalid command: {error!r}", call)

@@ -201,6 +201,8 @@ def _failed(error: DistinvError) -> tuple[Answer, int | None]:
     if not isinstance(error, Rejected | NotFound | InvalidRequest):
         return {"outcome": "error", "code": error.code, "message": str(error)}, None
     answer: Answer = {"outcome": "refused", "code": error.code}
+    if error.reason == "history_too_long":
+        answer["reason"] = error.reason
     if isinstance(error, InsufficientStock | QuantityExceeded) and error.shortages:
         answer["shortages"] = [
             [row.sku, row.location, row.requested, row.available] for row in error.shortages
