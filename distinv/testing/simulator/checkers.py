@@ -358,7 +358,8 @@ def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> No
         got = None if isinstance(answer, outcomes.Cancelled) else answer
     elif isinstance(answer, outcomes.Accepted):
         receipt = receipt_of(answer, expected.receipt.get("idempotency_key"))
-        got = plain(receipt), [plain(count_of(row, answer.seq)) for row in answer.counts]
+        # A row with the id 0 is no stocktake, and is compared as `receipt.superseded`.
+        got = plain(receipt), [plain(count_of(row, answer.seq)) for row in answer.counts if row.id]
         wanted = expected.receipt, [row for table, row in expected.subjects if table == "counts"]
     else:
         got = answer.seq, answer.code, answer.replayed
