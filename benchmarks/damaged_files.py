@@ -14,9 +14,9 @@ from random import Random
 from tempfile import TemporaryDirectory
 
 from distinv import InventoryStore, StorageError
-from distinv.runtime.backup import back_up, restore
-from distinv.runtime.ledger_archive import archive_store, read_ledger
-from distinv.runtime.verification import verify
+from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.ledger_archive import archive_store, read_ledger
+from distinv.runtime.maintenance.verification import verify
 
 PAGE_BYTES = 4_096
 _LONG_AGO_US = 1_600_000_000_000_000

@@ -12,9 +12,9 @@ from unittest.mock import patch
 
 from attrs import evolve
 
-from distinv.cli import serve
 from distinv.cli.main import main
 from distinv.cli.options import config_of
+from distinv.cli.serving import serve
 from distinv.config import SECOND, Config
 
 

@@ -106,7 +106,7 @@ def test_only_io_layers_import_async_libraries() -> None:
         "discovery",
         "client.backend",
         "client.client",
-        "client.connections",
+        "client.routing.connections",
         "client.driver",
         "client.lending",
         "client.live",

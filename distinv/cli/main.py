@@ -16,36 +16,17 @@ from collections.abc import Sequence
 from io import TextIOWrapper
 from typing import Any, NoReturn
 
-from distinv.cli import (
-    archive,
-    completion,
-    counts,
-    credentials,
-    demo,
-    doctor,
-    files,
-    keys,
-    limits,
-    members,
-    plugins,
-    recovery,
-    reservations,
-    salvage,
-    serve,
-    simulate,
-    status,
-    stock,
-    switch,
-    thresholds,
-    top,
-    torture,
-    verify,
-    watch,
-    web,
-)
+from distinv.cli import completion
+from distinv.cli.cluster import credentials, keys, limits, members, plugins, status, switch, top
+from distinv.cli.doctor import command as doctor
+from distinv.cli.files import commands as files
 from distinv.cli.help import HelpFormatter, group_commands
+from distinv.cli.inventory import counts, reservations, stock, thresholds, watch
+from distinv.cli.maintenance import archive, recovery, salvage, verify
 from distinv.cli.output import LogFormatter, print_json, say
 from distinv.cli.problems import UNAVAILABLE, USAGE_ERROR, describe, exit_status
+from distinv.cli.serving import serve, web
+from distinv.cli.trials import demo, simulate, torture
 from distinv.errors import (
     DistinvError,
     InvalidRequest,

@@ -320,7 +320,7 @@ async def _with_client(
     options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
 ) -> T:
     from distinv.api.backend import backend_of
-    from distinv.cli.other_clusters import with_cluster_hint  # Avoids an import cycle.
+    from distinv.cli.doctor.other_clusters import with_cluster_hint  # Avoids an import cycle.
 
     client = make_client(options, secret_of(options))
     try:

@@ -6,7 +6,7 @@ import logging
 from typing import NamedTuple
 
 from distinv._util.hosts import format_address
-from distinv.client.servers import Server, host_and_port
+from distinv.client.routing.servers import Server, host_and_port
 from distinv.errors import (
     DistinvError,
     HistoryMismatch,

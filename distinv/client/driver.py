@@ -21,9 +21,9 @@ from distinv._util.forks import process_key
 from distinv._util.hosts import format_address
 from distinv.client.attempts import Attempt
 from distinv.client.availability import ConnectionLog
-from distinv.client.connections import Connections
 from distinv.client.open_calls import Completion
-from distinv.client.servers import Dialed
+from distinv.client.routing.connections import Connections
+from distinv.client.routing.servers import Dialed
 from distinv.client.session import ClientSession
 from distinv.config import SECOND
 from distinv.errors import DistinvError, Overloaded, PluginError

@@ -22,14 +22,20 @@ from attrs import asdict, evolve
 from msgspec.structs import replace
 
 from distinv.api.values import UNKNOWN_COMMAND, UPGRADE_SERVERS
+from distinv.client.admin.cluster_requests import (
+    Poll,
+    PollRequest,
+    Polls,
+    SessionClose,
+    SessionCloser,
+)
+from distinv.client.admin.snapshot_channel import SnapshotChannel
 from distinv.client.availability import RETRY_AFTER, ConnectionState
-from distinv.client.cluster_requests import Poll, PollRequest, Polls, SessionClose, SessionCloser
 from distinv.client.history import HistoryCheck
 from distinv.client.open_calls import Completion, OpenCalls
 from distinv.client.reads import PendingRead, Reads
-from distinv.client.router import Router
-from distinv.client.servers import Server, host_and_port
-from distinv.client.snapshot_channel import SnapshotChannel
+from distinv.client.routing.router import Router
+from distinv.client.routing.servers import Server, host_and_port
 from distinv.client.stream import CommandStream, PendingCommand
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId

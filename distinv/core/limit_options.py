@@ -1,4 +1,4 @@
-"""A server's options for the shared limits. `server/cluster_settings.py` has the rules."""
+"""A server's options for the shared limits. `server/log/cluster_settings.py` has the rules."""
 
 from __future__ import annotations
 

@@ -111,7 +111,7 @@ class Sequencer(ABC):
         """Whether this server has lost data that it acknowledged under its current id. If so, it
         takes no further part in the protocol (invariant 12).
         """
-        # The engine maintains the following fields; see `server/repair.py`.
+        # The engine maintains the following fields; see `server/store/repair.py`.
         self.has_store = True
         self.is_suspect = False
         """Whether the store is damaged or disputed, and so must not be copied."""

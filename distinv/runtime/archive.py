@@ -18,7 +18,7 @@ from pathlib import Path
 
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.runtime.keyring_file import KEYRING_FILE
-from distinv.server.dissolving import Dissolved, ResetReason
+from distinv.server.peers.dissolving import Dissolved, ResetReason
 from distinv.storage.failures import disk_failure
 from distinv.storage.lock import LOCK_FILE, locked
 

@@ -14,7 +14,7 @@ import anyio
 from distinv._util.clock import monotonic_us
 from distinv.config import SECOND
 from distinv.discovery.api import Discovery
-from distinv.server.identity_check import IdentityCheck
+from distinv.server.peers.identity_check import IdentityCheck
 from distinv.transport.api import Datagram, Transport
 
 

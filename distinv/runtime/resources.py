@@ -24,14 +24,14 @@ from distinv.multicast.api import MulticastFactory
 from distinv.runtime.applied import AppliedFile, Mark, read_mark
 from distinv.runtime.archive import finish, is_unfinished, put_back_us, remembered, set_aside
 from distinv.runtime.keyring_file import open_keyring
+from distinv.runtime.maintenance.ownership import inherit_owner
+from distinv.runtime.maintenance.recovery import check_not_interrupted
 from distinv.runtime.observers import ObserverGroup
-from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.reconcile import hash_at, open_store
-from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
 from distinv.server.context import Settings
-from distinv.server.dissolving import Dissolved, ResetReason
 from distinv.server.engine import Engine
+from distinv.server.peers.dissolving import Dissolved, ResetReason
 from distinv.sharedlog.urls import ChosenLog
 from distinv.storage.api import Recovered, Storage, StorageContext, StorageFactory
 from distinv.storage.failures import disk_failure

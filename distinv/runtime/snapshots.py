@@ -36,7 +36,7 @@ from distinv.inventory.protocol.history import Record
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.server.engine import Engine
-from distinv.server.maintenance import Stores
+from distinv.server.store.maintenance import Stores
 from distinv.sharedlog.events import SnapshotDiffers
 from distinv.storage.failures import disk_failure
 

@@ -25,12 +25,12 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.runtime.driver import Driver
 from distinv.runtime.identity_check import run_identity_check
 from distinv.runtime.instrumentation import Measurements
-from distinv.runtime.ownership import inherit_owner
+from distinv.runtime.maintenance.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, archive_and_reopen, open_resources
-from distinv.server.cluster_keys import make_endpoint
-from distinv.server.dissolving import ResetReason
+from distinv.server.admin.cluster_keys import make_endpoint
 from distinv.server.engine import Engine
-from distinv.server.identity_check import IdentityCheck
+from distinv.server.peers.dissolving import ResetReason
+from distinv.server.peers.identity_check import IdentityCheck
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
 from distinv.transport.addresses import Binding, choose_binding, group_of, own_addresses

@@ -21,14 +21,14 @@ from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
 from distinv.entry import Entry, SnapshotHead
-from distinv.server.client_handler import ClientHandler
-from distinv.server.cluster_settings import follow_limits
-from distinv.server.comparison import Comparison
+from distinv.server.admin.control import Control
+from distinv.server.clients.handler import ClientHandler
+from distinv.server.clients.watchers import Watchers
 from distinv.server.context import Context
-from distinv.server.control import Control
-from distinv.server.machine import Machine
-from distinv.server.maintenance import Maintenance
-from distinv.server.watchers import Watchers
+from distinv.server.log.cluster_settings import follow_limits
+from distinv.server.store.comparison import Comparison
+from distinv.server.store.machine import Machine
+from distinv.server.store.maintenance import Maintenance
 from distinv.storage.api import BaseRecord
 from distinv.wire.messages import SAMPLES_MAX
 

@@ -9,10 +9,10 @@ from attrs import frozen
 from distinv.core.node import Node
 from distinv.core.sequencer import Sequencer, Startup
 from distinv.election.api import ElectionContext, ElectionFactory
-from distinv.server.client_handler import ClientHandler
+from distinv.server.admin.control import Control
+from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import Settings, plugin_random
-from distinv.server.control import Control
-from distinv.server.peers import Peers
+from distinv.server.peers.handler import Peers
 
 
 @frozen

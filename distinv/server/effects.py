@@ -9,16 +9,16 @@ from attrs import define, field
 
 from distinv.core import events
 from distinv.entry import ClusterId, NodeId
-from distinv.server.admin import AdminRequests
-from distinv.server.announcer import Announcer
+from distinv.server.admin.leaving import LEAVE_REQUEST_ID, Leaving
+from distinv.server.admin.requests import AdminRequests
+from distinv.server.admin.switch_requests import SwitchRequests
 from distinv.server.applier import Applier
-from distinv.server.client_handler import ClientHandler
-from distinv.server.cluster_settings import SettingsProposer
+from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import Context
-from distinv.server.leaving import LEAVE_REQUEST_ID, Leaving
-from distinv.server.maintenance import Maintenance
-from distinv.server.multicaster import Multicaster
-from distinv.server.switch_requests import SwitchRequests
+from distinv.server.log.cluster_settings import SettingsProposer
+from distinv.server.log.multicaster import Multicaster
+from distinv.server.peers.announcer import Announcer
+from distinv.server.store.maintenance import Maintenance
 from distinv.transport.api import Address
 from distinv.wire.batch import PluginSwitch, Revocation
 from distinv.wire.messages import Append, PullReply

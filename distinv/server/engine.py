@@ -30,25 +30,25 @@ from distinv.election.api import ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
 from distinv.errors import BadDatagram, StoreDamaged
 from distinv.multicast.api import MulticastContext, MulticastFactory
+from distinv.server.admin.leaving import Leaving
 from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
-from distinv.server.client_handler import CheckCommand, OlderClients
-from distinv.server.cluster_settings import SettingsProposer
+from distinv.server.clients.handler import CheckCommand, OlderClients
+from distinv.server.clients.permissions import Permissions
+from distinv.server.clients.watchers import Watchers
 from distinv.server.context import Context, LeadershipView, Settings, plugin_random
-from distinv.server.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.effects import Effects
-from distinv.server.leaving import Leaving
-from distinv.server.machine import Machine, StoreDigest
-from distinv.server.maintenance import Maintenance, Stores
-from distinv.server.multicaster import WRAPPING_BYTES, Multicaster
-from distinv.server.permissions import Permissions
-from distinv.server.repair import Repair
+from distinv.server.log.cluster_settings import SettingsProposer
+from distinv.server.log.multicaster import WRAPPING_BYTES, Multicaster
+from distinv.server.log.running_plugins import RunningPlugins
+from distinv.server.log.ticks import Ticks
+from distinv.server.peers.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.router import ROUTES, WITH_CREDENTIAL, Router
-from distinv.server.running_plugins import RunningPlugins
-from distinv.server.snapshot_sender import SnapshotSource
-from distinv.server.ticks import Ticks
-from distinv.server.watchers import Watchers
+from distinv.server.store.machine import Machine, StoreDigest
+from distinv.server.store.maintenance import Maintenance, Stores
+from distinv.server.store.repair import Repair
+from distinv.server.store.snapshot_sender import SnapshotSource
 from distinv.storage.api import Recovered
 from distinv.transport.api import Address
 from distinv.wire import messages

@@ -11,16 +11,16 @@ from msgspec.structs import replace
 from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.core import events
 from distinv.entry import NodeId
+from distinv.server.admin.control import CONTROL_MESSAGES, Control
+from distinv.server.admin.leaving import Leaving
 from distinv.server.applier import Applier
-from distinv.server.client_handler import ClientHandler
+from distinv.server.clients.handler import ClientHandler
+from distinv.server.clients.watchers import Watchers
 from distinv.server.context import Context
-from distinv.server.control import CONTROL_MESSAGES, Control
-from distinv.server.leaving import Leaving
-from distinv.server.maintenance import Maintenance
-from distinv.server.multicaster import Multicaster
-from distinv.server.peers import PEER_MESSAGES, Peers
-from distinv.server.repair import Repair
-from distinv.server.watchers import Watchers
+from distinv.server.log.multicaster import Multicaster
+from distinv.server.peers.handler import PEER_MESSAGES, Peers
+from distinv.server.store.maintenance import Maintenance
+from distinv.server.store.repair import Repair
 from distinv.wire import messages
 from distinv.wire.endpoint import Incoming, LinkReset
 

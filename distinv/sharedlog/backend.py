@@ -12,13 +12,13 @@ from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest
+from distinv.server.admin.control import Control
 from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.client_handler import CheckCommand, Checked, ClientHandler
-from distinv.server.control import Control
-from distinv.server.machine import Machine
-from distinv.server.peers import Peers
-from distinv.server.permissions import Permissions
+from distinv.server.clients.handler import CheckCommand, Checked, ClientHandler
+from distinv.server.clients.permissions import Permissions
+from distinv.server.peers.handler import Peers
+from distinv.server.store.machine import Machine
 from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.sharedlog.relay import LogSettings, Relay
 from distinv.wire.endpoint import Incoming

@@ -15,8 +15,8 @@ from distinv.core.events import LogEvent, LogRequest
 from distinv.core.sequencer import Sequencer
 from distinv.entry import SnapshotHead
 from distinv.errors import LogUnavailable, StorageError
-from distinv.server.snapshot_fetch import SnapshotSink
-from distinv.server.snapshot_sender import SnapshotSource
+from distinv.server.store.snapshot_fetch import SnapshotSink
+from distinv.server.store.snapshot_sender import SnapshotSource
 from distinv.sharedlog import events, records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog, ValueTooLarge
 from distinv.sharedlog.relay import Relay

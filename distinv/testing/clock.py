@@ -18,7 +18,8 @@ from distinv._util import clock as machine
 from distinv.client import backend, client, lending
 from distinv.client import driver as client_driver
 from distinv.config import SECOND
-from distinv.runtime import download, driver, identity_check, startup
+from distinv.runtime import driver, identity_check, startup
+from distinv.runtime.maintenance import download
 from distinv.testing.virtual_loop import jumping_loop
 
 _READERS: tuple[ModuleType, ...] = (

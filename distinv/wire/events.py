@@ -24,7 +24,7 @@ class Incoming(msgspec.Struct, frozen=True, gc=False):
 
     A message that is not fresh may be a replay, or a reply to an earlier run. Such a message is
     accepted only if it is a Discover, Beacon, IdentityProbe, IdentityConflict or inter-cluster
-    message (see `distinv.server.dissolving`).
+    message (see `distinv.server.peers.dissolving`).
     """
     foreign: bool
     """Whether the sender belongs to another cluster.

@@ -103,7 +103,7 @@ class IdentityProbe(_Message, frozen=True, tag=3):
 class IdentityConflict(_Message, frozen=True, tag=4):
     """The reply to an `IdentityProbe`, from a process with the same server id.
 
-    See `distinv.server.duplicate_identity` for which of the two processes stops.
+    See `distinv.server.peers.duplicate_identity` for which of the two processes stops.
     """
 
     node: Number
@@ -114,7 +114,8 @@ class IdentityConflict(_Message, frozen=True, tag=4):
     """How long the sender has been active in the cluster, or 0 if it is still starting up."""
 
 
-# --- duplicate cluster names (unordered, see `distinv.server.dissolving`) ---------------------
+# --- duplicate cluster names (unordered, see `distinv.server.peers.dissolving`)
+# ---------------------
 
 
 class ClusterProbe(_Message, frozen=True, tag=7):
@@ -781,7 +782,8 @@ class AdminRequest(_Message, frozen=True, tag=65):
 
     The values are "promote", "remove", "leave" (remove and stop), "transfer", "revoke", "allow",
     "revoked", "drop_key", "switch", "limits", "whoami", "check" and "backup". A "check" request can
-    go to any server; see `distinv.server.commit_checks`. So can "backup", whose answer is a log
+    go to any server; see `distinv.server.admin.commit_checks`. So can "backup", whose answer is a
+    log
     index (big-endian) that covers every acknowledged command.
     """
     server: Number

@@ -10,8 +10,8 @@ from typing import TextIO
 
 import pytest
 
-from distinv.cli import background
-from distinv.cli.background import BackgroundWriter, output_in_background
+from distinv.cli.serving import background
+from distinv.cli.serving.background import BackgroundWriter, output_in_background
 
 MISSING = "-- 3 lines dropped because the output was blocked --"
 

@@ -11,7 +11,7 @@ import anyio
 import pytest
 from attrs import evolve
 
-from distinv.cli.beacon_listener import BeaconListener, closed_addresses
+from distinv.cli.doctor.beacon_listener import BeaconListener, closed_addresses
 from distinv.config import Config, lan
 from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
@@ -184,7 +184,7 @@ async def test_listener_uses_the_chosen_discovery_plugin(monkeypatch: pytest.Mon
     plugin.distinv_discoveries = hookimpl(  # type: ignore[attr-defined]
         lambda: {"elsewhere": open_elsewhere}, specname="distinv_discoveries"
     )
-    monkeypatch.setattr("distinv.cli.beacon_listener.Plugins", lambda: Plugins([plugin]))
+    monkeypatch.setattr("distinv.cli.doctor.beacon_listener.Plugins", lambda: Plugins([plugin]))
     listener = BeaconListener(lan(), None, "elsewhere:line 2", "shop")
     async with anyio.create_task_group() as group:
         group.start_soon(lambda: listener.listen(insecure=False))

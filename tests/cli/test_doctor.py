@@ -10,8 +10,8 @@ from attrs import evolve
 from command_line import CommandLine
 from msgspec.structs import replace
 
-from distinv.cli.beacon_listener import Observations, SeenServer
-from distinv.cli.diagnosis import Finding, diagnose
+from distinv.cli.doctor.beacon_listener import Observations, SeenServer
+from distinv.cli.doctor.diagnosis import Finding, diagnose
 from distinv.config import Config, Network
 from distinv.entry import Ballot, NodeId
 from distinv.testing.ports import free_port
@@ -480,7 +480,7 @@ def test_doctor_command_passes_for_a_healthy_cluster(
     shop: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The doctor listens longer if no server has responded.
-    monkeypatch.setattr("distinv.cli.doctor.LISTEN_S", 0.3)
+    monkeypatch.setattr("distinv.cli.doctor.command.LISTEN_S", 0.3)
     done = shop("doctor", "--timeout", "60")
     assert done.status == 0
     assert "is the leader in term" in done.out

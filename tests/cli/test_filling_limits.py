@@ -12,11 +12,11 @@ from attrs import evolve, fields
 from command_line import CommandLine
 
 from distinv import Rejected
-from distinv.cli import status
-from distinv.cli.diagnosis import Finding, diagnose
-from distinv.cli.limits import with_limits
+from distinv.cli.cluster import status
+from distinv.cli.cluster.limits import with_limits
+from distinv.cli.doctor.diagnosis import Finding, diagnose
 from distinv.cli.main import make_parser
-from distinv.client.status import cluster_status
+from distinv.client.admin.status import cluster_status
 from distinv.config import Config, Limits, lan
 from distinv.entry import Ballot
 from distinv.inventory.apply.machine import StateMachine

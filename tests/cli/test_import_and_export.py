@@ -11,7 +11,7 @@ import pytest
 from command_line import CommandLine, stocked
 
 from distinv import ImportReport, InventoryStore, LineError
-from distinv.cli.files import _summary
+from distinv.cli.files.commands import _summary
 
 Write: TypeAlias = Callable[..., str]
 

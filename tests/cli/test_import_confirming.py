@@ -11,8 +11,8 @@ from contextlib import suppress
 import pytest
 
 WITHOUT_WAIT = """
-import runpy, distinv.cli.confirming
-distinv.cli.confirming.ATTENDANCE_S = 0
+import runpy, distinv.cli.files.confirming
+distinv.cli.files.confirming.ATTENDANCE_S = 0
 runpy.run_module("distinv", run_name="__main__")
 """
 FOREIGN = "Tuote;Erä;Toimipiste;Jäljellä;Huom\n"

@@ -13,7 +13,7 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 from attrs import frozen
 from command_line import CommandLine, Ran
 
-from distinv.cli.members import wait_for_successor
+from distinv.cli.cluster.members import wait_for_successor
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
 

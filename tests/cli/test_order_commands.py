@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from command_line import stocked
 
-from distinv.cli.inventory import names, parse_line
+from distinv.cli.inventory.common import names, parse_line
 from distinv.model import Line
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ import anyio
 import pytest
 from test_beacon_listener import beacon, datagrams
 
-from distinv.cli import other_clusters
-from distinv.cli.other_clusters import with_cluster_hint
+from distinv.cli.doctor import other_clusters
+from distinv.cli.doctor.other_clusters import with_cluster_hint
 from distinv.cli.problems import describe
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.errors import NoServer, Rejected

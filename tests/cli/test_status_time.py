@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from distinv.cli import status
-from distinv.client.status import ClusterStatus
+from distinv.cli.cluster import status
+from distinv.client.admin.status import ClusterStatus
 
 DAY_US = 86_400_000_000
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TextIO
 import pytest
 from command_line import stocked
 
-from distinv.cli.inventory import parse_line
+from distinv.cli.inventory.common import parse_line
 from distinv.cli.main import main
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.model import Line

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from distinv.cli import this_machine
-from distinv.cli.beacon_listener import closed_addresses
-from distinv.cli.this_machine import check_machine, names_not_found
+from distinv.cli.doctor import this_machine
+from distinv.cli.doctor.beacon_listener import closed_addresses
+from distinv.cli.doctor.this_machine import check_machine, names_not_found
 from distinv.config import Network
 from distinv.discovery import reach
 

@@ -22,12 +22,12 @@ pytestmark = pytest.mark.anyio
 async def test_doctor_explains_a_server_with_one_transport(
     distinv: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, transport: str, said: str
 ) -> None:
-    monkeypatch.setattr("distinv.cli.transport_checks.TIMEOUT_S", 0.05)
+    monkeypatch.setattr("distinv.cli.doctor.transport_checks.TIMEOUT_S", 0.05)
 
     async def poll_once(client, seconds):
         return list(await client.status(digest=False, timeout=30))
 
-    monkeypatch.setattr("distinv.cli.doctor._poll_status", poll_once)
+    monkeypatch.setattr("distinv.cli.doctor.command._poll_status", poll_once)
     address = f"127.0.0.1:{free_port()}"
     settings = {"bind": address, "servers": [address], "transport": transport, "storage": "memory"}
     async with Cluster(

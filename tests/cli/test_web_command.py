@@ -15,8 +15,8 @@ from urllib.request import urlopen
 import pytest
 from anyio.from_thread import start_blocking_portal
 
-from distinv.cli import web
 from distinv.cli.main import make_parser
+from distinv.cli.serving import web
 from distinv.errors import ConfigError
 from distinv.testing.processes import ServerProcesses
 from distinv.web.app import OPERATIONS

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from distinv.client.key_change import (
+from distinv.client.admin.key_change import (
     BuildRequest,
     KeyChange,
     check_add,
@@ -15,7 +15,7 @@ from distinv.client.key_change import (
     check_releases,
     check_use,
 )
-from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus, keys_in_use
+from distinv.client.admin.status import ClusterStatus, KeyStatus, ServerStatus, keys_in_use
 from distinv.credentials.key_file import key_print
 from distinv.entry import Ballot
 from distinv.errors import DistinvError, InvalidRequest

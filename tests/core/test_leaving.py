@@ -13,7 +13,7 @@ from test_reconfiguration_under_load import repeat_every, write_as_clients_do
 from distinv.config import Timing
 from distinv.core import events
 from distinv.entry import NodeId
-from distinv.server.leaving import Leaving
+from distinv.server.admin.leaving import Leaving
 from distinv.wire.messages import Removed
 
 

@@ -16,7 +16,7 @@ from distinv.config import Limits
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
-from distinv.runtime.salvage import salvage
+from distinv.runtime.maintenance.salvage import salvage
 from distinv.wire.batch import ClusterSettings, OpenCommand, SessionCommand
 
 

@@ -19,7 +19,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import Archive
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.runtime.rewind import rewind
+from distinv.runtime.maintenance.rewind import rewind
 from distinv.wire.batch import ClusterSettings
 
 TABLES = "items levels thresholds reservations counts last_counts reversals partial_reversals"

@@ -18,8 +18,8 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.read_only import read_store
-from distinv.runtime.backup import back_up
-from distinv.runtime.verification import verify
+from distinv.runtime.maintenance.backup import back_up
+from distinv.runtime.maintenance.verification import verify
 
 NOBODY = 65534
 SEQ = 2

@@ -42,7 +42,7 @@ from distinv.inventory.state.horizon import NEVER
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.ledger_index import next_sampled
 from distinv.model import datetime_of
-from distinv.runtime.ledger_archive import read_ledger
+from distinv.runtime.maintenance.ledger_archive import read_ledger
 from distinv.wire.batch import ClusterSettings
 from distinv.wire.shared_limits import encode_limits
 

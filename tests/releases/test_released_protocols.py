@@ -15,7 +15,7 @@ from released import RELEASES, extract
 
 from distinv.entry import KIND_SINCE
 from distinv.inventory.protocol.commands import OPERATION_SINCE
-from distinv.server.cluster_settings import _COMMAND_SINCE
+from distinv.server.log.cluster_settings import _COMMAND_SINCE
 from distinv.wire.batch import ClusterSettings, LogCommand
 from distinv.wire.versions import SCHEMA_OF_PROTOCOL, Since
 

@@ -14,8 +14,8 @@ from cluster_kit import DEADLINE_S, MemoryCluster, running
 from distinv.errors import ConfigError, StorageError
 from distinv.runtime import archive as module
 from distinv.runtime.archive import finish, is_unfinished, remembered, set_aside
-from distinv.runtime.recovery import inspect, recover
-from distinv.server.dissolving import Dissolved
+from distinv.runtime.maintenance.recovery import inspect, recover
+from distinv.server.peers.dissolving import Dissolved
 from distinv.storage.lock import lock_directory
 
 GONE = Dissolved(0xABC, 0xDEF)

@@ -15,10 +15,10 @@ from cluster_kit import MemoryCluster, eventually, followers_of, leader_of, runn
 from distinv import Cluster
 from distinv.cli.main import main
 from distinv.errors import OutcomeUnknown, StorageError
-from distinv.runtime import backlog
 from distinv.runtime.applied import read_mark
-from distinv.runtime.backup import back_up, restore
-from distinv.runtime.verification import compare_with_log, verify
+from distinv.runtime.maintenance import backlog
+from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
 

@@ -9,7 +9,8 @@ import pytest
 from distinv import PermissionDenied, TimedOut, Unavailable, new_key
 from distinv.core.follower import Follower
 from distinv.credentials import make_claims
-from distinv.server import admin, control
+from distinv.server.admin import control
+from distinv.server.admin import requests as admin
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.wire.keyring import make_credential

@@ -16,9 +16,9 @@ from distinv.election.api import ElectionFactory
 from distinv.election.ring import Ring
 from distinv.entry import NodeId
 from distinv.plugins.hookspecs import hookimpl
-from distinv.runtime.backup import back_up, restore
-from distinv.runtime.recovery import recover
-from distinv.server.switch_requests import SwitchRequests
+from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.recovery import recover
+from distinv.server.admin.switch_requests import SwitchRequests
 from distinv.transport.api import Address
 from distinv.transport.memory import MemoryTransport
 from distinv.wire.keyring import make_credential

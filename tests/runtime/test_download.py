@@ -28,10 +28,10 @@ from distinv.api.backend import backend_of
 from distinv.credentials import Claims, make_claims
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.snapshot import SnapshotBytes
-from distinv.runtime.backup import restore
-from distinv.runtime.download import download_backup
-from distinv.server import control
-from distinv.server.snapshot_sender import SnapshotSender
+from distinv.runtime.maintenance.backup import restore
+from distinv.runtime.maintenance.download import download_backup
+from distinv.server.admin import control
+from distinv.server.store.snapshot_sender import SnapshotSender
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster
 from distinv.testing.cluster import quick

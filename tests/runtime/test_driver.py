@@ -23,8 +23,8 @@ from distinv.runtime.driver import Driver, monotonic_us
 from distinv.runtime.observers import ObserverGroup
 from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.background_jobs import BackgroundJob
-from distinv.server.dissolving import Dissolved
 from distinv.server.engine import Turn
+from distinv.server.peers.dissolving import Dissolved
 from distinv.storage.api import PromiseRecord, Record
 from distinv.testing.cluster import quick
 from distinv.transport.api import Address, Datagram

@@ -24,14 +24,14 @@ from distinv import (
     calls,
 )
 from distinv.api.backend import backend_of
-from distinv.cli.diagnosis import diagnose
+from distinv.cli.doctor.diagnosis import diagnose
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.state.numbering import count_back, is_lost, with_skip
 from distinv.runtime import driver
-from distinv.runtime.backup import back_up, restore
-from distinv.runtime.recovery import recover
-from distinv.runtime.verification import verify
-from distinv.server.histories import Histories
+from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.recovery import recover
+from distinv.runtime.maintenance.verification import verify
+from distinv.server.clients.histories import Histories
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.clock import loop_time

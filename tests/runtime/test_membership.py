@@ -22,7 +22,7 @@ from cluster_kit import (
 
 from distinv import Cluster, Config, InventoryClient
 from distinv.errors import InvalidRequest, NoLeader, OutcomeUnknown, StorageError
-from distinv.server.leaving import Leaving
+from distinv.server.admin.leaving import Leaving
 from distinv.testing.cluster import quick
 
 pytestmark = pytest.mark.anyio

@@ -20,8 +20,8 @@ from cluster_kit import MemoryCluster, running, with_timing
 
 from distinv._util import scratch
 from distinv._util.scratch import remove_abandoned, scratch_dir
-from distinv.runtime.backup import back_up
-from distinv.runtime.verification import verify
+from distinv.runtime.maintenance.backup import back_up
+from distinv.runtime.maintenance.verification import verify
 from distinv.testing.cluster import quick
 
 pytestmark = pytest.mark.anyio
@@ -48,7 +48,7 @@ with progress.reporting_to(pause):
 """Runs its argument, and pauses as soon as a temporary copy exists."""
 TO_LOG = """
 import anyio
-from distinv.runtime import new_log
+from distinv.runtime.maintenance import new_log
 from distinv.sharedlog.memory import MemoryLogService
 anyio.run(new_log.{}, Path({!r}), MemoryLogService().open)
 """
@@ -56,8 +56,8 @@ BACKUP = "from distinv.runtime import backup; backup."
 COMMANDS = {
     "backup": BACKUP + "back_up(Path('node'), Path('new'))",
     "restore": BACKUP + "restore(Path('backup'), Path('new'))",
-    "verify": "from distinv.runtime.verification import verify; verify(Path('node'))",
-    "recover": "from distinv.runtime.recovery import recover; recover(Path('node'))",
+    "verify": "from distinv.runtime.maintenance.verification import verify; verify(Path('node'))",
+    "recover": "from distinv.runtime.maintenance.recovery import recover; recover(Path('node'))",
     "restore --log": TO_LOG.format("restore_to_log", "backup"),
     "recover --log": TO_LOG.format("recover_to_log", "node"),
     "read-only copy": "from distinv.inventory.database import read_only; import os\n"

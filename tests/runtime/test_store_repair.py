@@ -14,7 +14,8 @@ from cluster_kit import DEADLINE_S, MemoryCluster, eventually, real_time, runnin
 
 from distinv.config import SECOND, Limits
 from distinv.errors import StorageError, StoreDamaged
-from distinv.runtime import driver, recovery, snapshots, startup
+from distinv.runtime import driver, snapshots, startup
+from distinv.runtime.maintenance import recovery
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick

@@ -1,4 +1,4 @@
-"""Stored limits change only on request. The invariants are in `server/cluster_settings.py`."""
+"""Stored limits change only on request. The invariants are in `server/log/cluster_settings.py`."""
 
 from contextlib import asynccontextmanager
 from functools import partial
@@ -10,8 +10,8 @@ from attrs import evolve
 from distinv import InvalidRequest, InventoryStore
 from distinv.config import Limits
 from distinv.runtime import driver, startup
-from distinv.runtime.backup import back_up, restore
-from distinv.runtime.recovery import recover
+from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.recovery import recover
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import quick

@@ -20,8 +20,8 @@ from distinv.errors import ConfigError
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_reader, open_second
 from distinv.inventory.database.scrub import renew_checksums
-from distinv.runtime import verification
-from distinv.runtime.verification import verify
+from distinv.runtime.maintenance import verification
+from distinv.runtime.maintenance.verification import verify
 from distinv.testing.cluster import quick
 
 LIMITS = Limits(keys_max=100, index_step_rows=1)

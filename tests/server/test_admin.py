@@ -10,9 +10,9 @@ import pytest
 from distinv.config import Limits
 from distinv.core import events
 from distinv.entry import NodeId
-from distinv.server.admin import AdminRequests
+from distinv.server.admin.requests import AdminRequests
+from distinv.server.clients.permissions import Permissions
 from distinv.server.context import LeadershipView
-from distinv.server.permissions import Permissions
 from distinv.wire.messages import AdminRequest, Answer, QueryFailed
 
 ANNE, BERT = NodeId(1), NodeId(2)

@@ -15,9 +15,9 @@ from distinv.entry import ORIGIN, NodeId, Position
 from distinv.errors import InvalidRequest
 from distinv.inventory.apply.machine import Applied
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.client_handler import ClientHandler
+from distinv.server.clients.handler import ClientHandler
+from distinv.server.clients.permissions import Permissions
 from distinv.server.context import LeadershipView
-from distinv.server.permissions import Permissions
 from distinv.wire.batch import (
     CloseSession,
     ClusterSettings,

@@ -17,8 +17,8 @@ from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
 from distinv.inventory.protocol.queries import decode_query_result
-from distinv.server.client_handler import OlderClients
-from distinv.server.cluster_settings import SettingsProposer
+from distinv.server.clients.handler import OlderClients
+from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.sharedlog.relay import Relay
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import (

@@ -11,7 +11,7 @@ from virtual_cluster import log_of, new_network, start
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.inventory.apply.machine import StateMachine
 from distinv.server.context import LeadershipView
-from distinv.server.dissolving import Dissolved
+from distinv.server.peers.dissolving import Dissolved
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.codec import decode_untrusted, encode

@@ -13,7 +13,7 @@ from virtual_cluster import log_of
 from distinv import config
 from distinv.core.events import Submit
 from distinv.entry import EntryKind, NodeId
-from distinv.server.dissolving import Dissolved
+from distinv.server.peers.dissolving import Dissolved
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import Faults, VirtualNetwork

@@ -10,7 +10,7 @@ from attrs import define, field
 from distinv import IdentityInUse
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
-from distinv.server.duplicate_identity import DuplicateIdentity
+from distinv.server.peers.duplicate_identity import DuplicateIdentity
 from distinv.transport.api import Address
 from distinv.wire.messages import IdentityConflict, IdentityProbe
 

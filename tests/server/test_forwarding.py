@@ -8,7 +8,7 @@ from attrs import evolve
 from distinv.config import Limits
 from distinv.entry import NodeId
 from distinv.inventory.apply.machine import Applied
-from distinv.server.forwarding import Answer, Forwardable, Forwarder
+from distinv.server.clients.forwarding import Answer, Forwardable, Forwarder
 from distinv.wire.messages import (
     EndSession,
     OpenSession,

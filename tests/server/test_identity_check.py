@@ -12,7 +12,7 @@ from virtual_cluster import log_of
 from distinv import config
 from distinv.credentials import make_claims
 from distinv.entry import NodeId
-from distinv.server.identity_check import PROBES, IdentityCheck
+from distinv.server.peers.identity_check import PROBES, IdentityCheck
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import BROADCAST, Host, VirtualNetwork
 from distinv.transport.api import Address

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from distinv.credentials import make_claims
-from distinv.server import key_users
-from distinv.server.key_users import KeyUsers
+from distinv.server.admin import key_users
+from distinv.server.admin.key_users import KeyUsers
 from distinv.wire.messages import KeyInUse, KeyUser
 
 OLD, NEW, SECOND = b"old!", b"new!", 1_000_000

@@ -11,7 +11,7 @@ from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.entry import ORIGIN, Ballot, NodeId
 from distinv.multicast.api import Deliver, Group, LogMessage, MulticastAction, Unicast
-from distinv.server.multicaster import Multicaster
+from distinv.server.log.multicaster import Multicaster
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Incoming
 from distinv.wire.messages import Append, AppendMismatch, HeartbeatAck, MulticastBody, Ping

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls
-from distinv.cli.diagnosis import diagnose
+from distinv.cli.doctor.diagnosis import diagnose
 from distinv.core import events
 from distinv.entry import NodeId
 from distinv.errors import VersionMismatch

@@ -6,7 +6,7 @@ import pytest
 from virtual_cluster import VirtualCluster, info_of, shown, status
 
 from distinv.entry import Ballot, NodeId
-from distinv.server.server_list import LeaderlessTimer
+from distinv.server.peers.server_list import LeaderlessTimer
 from distinv.wire.messages import Servers
 
 SOON_US = 10_000

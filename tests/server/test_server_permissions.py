@@ -20,11 +20,11 @@ from distinv.credentials import (
 from distinv.entry import ORIGIN, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
-from distinv.server.admin import AdminRequests
+from distinv.server.admin.requests import AdminRequests
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.client_handler import ClientHandler, OlderClients
+from distinv.server.clients.handler import ClientHandler, OlderClients
+from distinv.server.clients.permissions import SECOND_US, Permissions
 from distinv.server.context import LeadershipView
-from distinv.server.permissions import SECOND_US, Permissions
 from distinv.wire.batch import (
     ClusterSettings,
     LogCommand,

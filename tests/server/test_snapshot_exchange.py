@@ -7,8 +7,8 @@ from attrs import define, evolve, field
 
 from distinv import config
 from distinv.entry import Ballot, NodeId, Position, SnapshotHead, Voter, VoterSet
-from distinv.server.snapshot_fetch import SnapshotFetch
-from distinv.server.snapshot_sender import SnapshotSender
+from distinv.server.store.snapshot_fetch import SnapshotFetch
+from distinv.server.store.snapshot_sender import SnapshotSender
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 TIMING = config.test().timing

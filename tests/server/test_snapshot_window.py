@@ -11,9 +11,9 @@ from test_snapshot_exchange import ANNE, BERT, head
 
 from distinv.config import SECOND, Limits, Timing
 from distinv.entry import SnapshotHead
-from distinv.server.snapshot_fetch import SnapshotFetch
-from distinv.server.snapshot_sender import SnapshotSender
-from distinv.server.snapshot_window import QUEUE_US, WINDOW_CHUNKS
+from distinv.server.store.snapshot_fetch import SnapshotFetch
+from distinv.server.store.snapshot_sender import SnapshotSender
+from distinv.server.store.snapshot_window import QUEUE_US, WINDOW_CHUNKS
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 TIMING, LIMITS = Timing(), Limits()

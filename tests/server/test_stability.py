@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from distinv.entry import ORIGIN, Ballot, Entry, EntryKind, NodeId
-from distinv.server.multicaster import Stability
+from distinv.server.log.multicaster import Stability
 from distinv.wire.messages import Append, AppendAck
 
 FIRST, SECOND = Ballot(1, NodeId(1)), Ballot(3, NodeId(1))

@@ -22,7 +22,7 @@ from distinv.multicast.api import Deliver, MulticastAction, MulticastContext, Un
 from distinv.multicast.fanout import Fanout
 from distinv.plugins.checks import checked
 from distinv.plugins.manager import Plugins
-from distinv.server.switch_requests import BUILT_IN
+from distinv.server.admin.switch_requests import BUILT_IN
 from distinv.testing.virtual_hosts import ELECTIONS, MULTICASTS, Server
 from distinv.testing.virtual_network import BROADCAST, NO_FAULTS, Faults
 from distinv.wire.messages import AdminRequest, PluginList

@@ -11,7 +11,7 @@ from distinv.api.watching import Watch
 from distinv.entry import Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Change, Progress
-from distinv.server.watchers import Watchers
+from distinv.server.clients.watchers import Watchers
 from distinv.testing.fuzzing.snapshots import head_of, sample_store
 from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_batch, session_id
 from distinv.wire.messages import Query

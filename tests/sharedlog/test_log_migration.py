@@ -16,9 +16,9 @@ from distinv import (
 )
 from distinv.discovery.shared_log import LogDiscovery
 from distinv.plugins.manager import Plugins
-from distinv.runtime.backup import back_up, restore
-from distinv.runtime.new_log import recover_to_log, restore_to_log
-from distinv.runtime.verification import compare_with_log, verify
+from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.new_log import recover_to_log, restore_to_log
+from distinv.runtime.maintenance.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
 from distinv.transport.memory import MemoryNetwork

@@ -22,16 +22,16 @@ from distinv import (
 )
 from distinv.api.backend import backend_of
 from distinv.api.calls import put_item, together
-from distinv.cli.diagnosis import diagnose
-from distinv.cli.status import show
-from distinv.client.nearest import Nearest
-from distinv.client.servers import Server
+from distinv.cli.cluster.status import show
+from distinv.cli.doctor.diagnosis import diagnose
+from distinv.client.routing.nearest import Nearest
+from distinv.client.routing.servers import Server
 from distinv.config import Timing
 from distinv.credentials import make_claims
 from distinv.errors import UpgradeNeeded
 from distinv.inventory.protocol.commands import Metadata, PutItem
 from distinv.runtime import driver
-from distinv.server.client_handler import ClientHandler
+from distinv.server.clients.handler import ClientHandler
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogContext
 from distinv.sharedlog.memory import MemoryLog, MemoryLogService

@@ -14,7 +14,7 @@ from distinv import InvalidRequest, InventoryStore, LogUnavailable, OutcomeUnkno
 from distinv.api import calls
 from distinv.client.stream import CommandStream
 from distinv.runtime import driver
-from distinv.runtime.new_log import restore_to_log
+from distinv.runtime.maintenance.new_log import restore_to_log
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext, ValueTooLarge
 from distinv.sharedlog.memory import MemoryLog, MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock

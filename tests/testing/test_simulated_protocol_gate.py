@@ -5,7 +5,7 @@ from attrs import evolve
 
 from distinv.core.protocols import Protocols
 from distinv.inventory.protocol import commands
-from distinv.server.client_handler import ClientHandler
+from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import LeadershipView
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.simulation import Outcome, Simulation, simulate

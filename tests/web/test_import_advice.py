@@ -19,8 +19,8 @@ from attrs import Factory, frozen
 
 from distinv import AnswerNeeded, InvalidRequest, InventoryStore, Layout
 from distinv.api.json_values import plain
+from distinv.cli.files.questions import as_options
 from distinv.cli.main import main, make_parser
-from distinv.cli.questions import as_options
 from distinv.files.text_options import column_mapping
 from distinv.web import make_app
 from distinv.web.import_options import ImportOptions, as_query
@@ -156,7 +156,7 @@ parser = cache(make_parser)
 def run(store, monkeypatch, capsys):
     """Return a function that runs `distinv` on the store, and returns the status and output."""
     monkeypatch.setattr("distinv.cli.main.make_parser", parser)
-    monkeypatch.setattr("distinv.cli.import_run.with_client", lambda options, use: use(store))
+    monkeypatch.setattr("distinv.cli.files.import_run.with_client", lambda options, use: use(store))
 
     def run(*arguments):
         status = main([*map(str, arguments), "--cluster", "shop"])

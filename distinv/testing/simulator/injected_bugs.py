@@ -28,13 +28,13 @@ from distinv.entry import NO_BALLOT, Entry, NodeId
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.keys import KeyTable
-from distinv.server.client_handler import ClientHandler
-from distinv.server.duplicate_identity import DuplicateIdentity
+from distinv.server.admin.switch_requests import SwitchRequests
+from distinv.server.clients.forwarding import Forwardable
+from distinv.server.clients.handler import ClientHandler
 from distinv.server.engine import Engine
-from distinv.server.forwarding import Forwardable
-from distinv.server.multicaster import Multicaster
-from distinv.server.running_plugins import RunningPlugins
-from distinv.server.switch_requests import SwitchRequests
+from distinv.server.log.multicaster import Multicaster
+from distinv.server.log.running_plugins import RunningPlugins
+from distinv.server.peers.duplicate_identity import DuplicateIdentity
 from distinv.sharedlog import records, relay
 from distinv.storage.api import Recovered
 from distinv.storage.memory import MemoryStorage

@@ -22,7 +22,7 @@ from distinv.testing.simulator.plan import ELECTIONS, Plan, draw_plan
 from distinv.testing.simulator.world import FOREVER_US
 
 if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
-    from distinv.server.forwarding import Key
+    from distinv.server.clients.forwarding import Key
     from distinv.testing.simulator.clients import SimClient
     from distinv.testing.simulator.servers import SimServer
     from distinv.testing.simulator.simulation import Simulation

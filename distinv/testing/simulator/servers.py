@@ -22,14 +22,14 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.inventory.state.numbering import Skip
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
+from distinv.runtime.maintenance.restore import first_records
 from distinv.runtime.reconcile import open_store
-from distinv.runtime.restore import first_records
 from distinv.runtime.snapshots import MemorySnapshots, replace_store
+from distinv.server.admin.cluster_keys import make_endpoint
 from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJob
-from distinv.server.cluster_keys import make_endpoint
 from distinv.server.engine import Engine, Turn
-from distinv.server.identity_check import IdentityCheck
+from distinv.server.peers.identity_check import IdentityCheck
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.disk import Disk

@@ -27,7 +27,7 @@ from distinv.errors import LogLost, LogUnavailable
 from distinv.inventory.apply.machine import StateMachine
 from distinv.server.backend import Backend
 from distinv.server.engine import Engine, Turn
-from distinv.server.snapshot_sender import SnapshotSource
+from distinv.server.store.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import LogRecord
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.events import SignOff

@@ -9,8 +9,8 @@ from random import Random
 
 import anyio
 
-from distinv.runtime.new_log import recover_to_log
-from distinv.runtime.recovery import inspect
+from distinv.runtime.maintenance.new_log import recover_to_log
+from distinv.runtime.maintenance.recovery import inspect
 from distinv.testing.log_services import LogService
 from distinv.testing.processes import ServerFailed, ServerProcesses
 from distinv.testing.server_process import wait_until

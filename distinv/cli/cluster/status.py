@@ -1,0 +1,162 @@
+"""`distinv status`: show each server's role, progress and quorum state."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from distinv._util.hosts import format_address
+from distinv.cli.help import describe_default
+from distinv.cli.options import Commands, add_client, with_client
+from distinv.cli.output import print_json, print_table, say, show_lines
+from distinv.cli.problems import DONE, UNAVAILABLE
+from distinv.errors import Unavailable
+
+if TYPE_CHECKING:
+    from distinv.client.admin.status import ClusterStatus, KeyStatus, KnownServer, ServerStatus
+    from distinv.client.client import InventoryClient
+
+COLUMNS = ("name", "role", "vote", "seq", "index", "lag", "quorum", "address", "state_digest")
+_OF_CONSENSUS = ("vote", "quorum")
+TIME_APART_US = 15_000_000
+"""Clock difference at which a warning is printed; the same as in `distinv doctor`."""
+STATUS_TIMEOUT_S = 5.0
+"""Default timeout for a status request without `--digest`."""
+SHOWN = 16
+"""Number of digits of the state digest in the table. `--json` prints them all."""
+NOT_CHECKED = "commits were not tested, because the leader runs an older release"
+
+
+def add_to(commands: Commands) -> None:
+    parser = commands.add_parser(
+        "status",
+        help="show the servers, their roles and their progress",
+        description="Show the status of every server that can be found. `lag` is the number of "
+        "log entries that a server has yet to apply. `quorum` shows how long a "
+        "server has been without a leader. Servers that have applied the same "
+        "entries have the same `state_digest`. The exit status is 3 if there is no "
+        "leader or no server responds.",
+    )
+    parser.add_argument(
+        "--check",
+        action="store_true",
+        help="health check: print one line, and exit with 0 only if the cluster can commit and "
+        "read, and no store is damaged",
+    )
+    parser.add_argument(
+        "--digest",
+        action="store_true",
+        help="also show the inventory digest (slow for large inventories)",
+    )
+    add_client(parser)
+    describe_default(parser, "--timeout", f"{STATUS_TIMEOUT_S:g}, or 10 with --digest")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    timeout = options.timeout
+    if timeout is None and not options.digest:
+        timeout = STATUS_TIMEOUT_S
+    if options.check:
+        seq, committed = with_client(options, lambda client: _check(client, timeout))
+        caveat = "" if committed else f"; {NOT_CHECKED}"
+        line = f"ok: cluster {options.cluster} is serving at seq {seq}{caveat}"
+        return show_lines(options, {"status": "ok", "seq": seq}, line)
+    found = with_client(
+        options, lambda client: client.cluster(digest=options.digest, timeout=timeout)
+    )
+    if options.json:
+        print_json(found)
+    else:
+        show(found, digest=options.digest)
+    return DONE if found.leader else UNAVAILABLE
+
+
+async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, bool]:
+    """Check that the cluster can read and commit, and that its stores are intact.
+
+    Return the current seq, and whether the leader supports the commit test.
+    """
+    page = await client.list_items(limit=1, timeout=timeout)
+    if problems := (await client.cluster(digest=False, timeout=timeout)).store_problems:
+        raise Unavailable(f"{'; '.join(problems)}. Run `distinv doctor`.")
+    return page.as_of, await client.check_commits(timeout=timeout)
+
+
+def show(found: ClusterStatus, *, digest: bool = False) -> None:
+    from distinv.client.admin.status import size_text
+
+    say(headline(found))
+    columns = (*COLUMNS, "digest") if digest else COLUMNS
+    shown = [at for at, name in enumerate(columns) if not (found.log and name in _OF_CONSENSUS)]
+    rows = [[row(server)[at] for at in shown] for server in found.servers]
+    print_table([columns[at] for at in shown], rows)
+    for line in (*describe_transports(found.servers), *found.unchecked):
+        say(line)
+    free = [
+        f"{server.name} {size_text(server.disk_free_bytes)}"
+        for server in found.servers
+        if server.disk_free_bytes is not None
+    ]
+    if free:
+        say(f"free disk space: {', '.join(free)}")
+    for line in (*found.log_problems, *found.log_warnings, *found.other_limits, *found.put_back):
+        say(line)
+    for line in (*found.store_problems, *found.low_disk, *found.filling_limits, *found.forks):
+        say(line)
+    for line in (*found.chosen_plugins, *found.mixed_plugins, *found.missing_plugins):
+        say(line)
+    if len(found.keys) > 1:
+        say("a key rotation is in progress:", *map(describe_key, found.keys))
+    if abs(found.time_ahead_us or 0) > TIME_APART_US:
+        say("the cluster time is far from the leader's clock; run `distinv doctor` for details")
+
+
+def describe_transports(servers: Iterable[ServerStatus | KnownServer]) -> list[str]:
+    """Return a line that says how each server was reached, unless all were reached over UDP."""
+    names: dict[str, list[str]] = {}
+    for server in servers:
+        if server.transport is not None:
+            names.setdefault(server.transport, []).append(server.name)
+    parts = [f"{medium} to {', '.join(names[medium])}" for medium in sorted(names)]
+    return [] if names.keys() <= {"udp"} else [f"transport: {'; '.join(parts)}"]
+
+
+def describe_key(key: KeyStatus) -> str:
+    """Return a line that lists the servers and clients that use a key."""
+    seals = f"used by {', '.join(key.sealed_by)}" if key.sealed_by else "accepted"
+    clients = f"clients: {key.clients_text}" if key.clients else "no clients seen so far"
+    return f"{key.fingerprint}: {seals}; {clients}"
+
+
+def headline(found: ClusterStatus) -> str:
+    if found.log is not None:
+        serving = sum(server.role == "relay" for server in found.servers)
+        return (
+            f"cluster {found.name} ({found.cluster_id:016x}) on {found.log}: {serving} of "
+            f"{len(found.servers)} servers are serving"
+        )
+    leader = f"leader {found.leader}" if found.leader else "no leader"
+    return f"cluster {found.name} ({found.cluster_id:016x}): {leader}, term {found.term}"
+
+
+def row(server: ServerStatus) -> tuple[object, ...]:
+    """Return a server's table row: the values of `COLUMNS`, then the digest."""
+    host_port = format_address(server.address) if server.address else ""
+    return (
+        server.name,
+        server.role,
+        "yes" if server.votes else "no",
+        server.seq,
+        server.index,
+        server.lag,
+        f"none for {_duration(server.no_quorum_us)}" if server.no_quorum_us else "",
+        host_port,
+        server.state_digest and server.state_digest[:SHOWN],
+        server.digest,
+    )
+
+
+def _duration(us: int) -> str:
+    return f"{us // 1_000} ms" if us < 1_000_000 else f"{us / 1_000_000:.1f} s"

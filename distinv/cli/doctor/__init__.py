@@ -1,0 +1,1 @@
+"""`distinv doctor` and its checks."""

@@ -1,0 +1,86 @@
+"""Checks of UDP and TCP between this machine and the servers, for `distinv doctor`."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from contextlib import suppress
+
+import anyio
+
+from distinv.cli.cluster.status import describe_transports
+from distinv.cli.doctor.diagnosis import Finding, note
+from distinv.cli.options import client_transport_of, config_of, secret_of
+from distinv.client.admin.status import KnownServer
+from distinv.client.client import InventoryClient
+from distinv.errors import DistinvError
+from distinv.transport.api import Address
+from distinv.wire.messages import StatusReply
+
+TIMEOUT_S = 2.0
+"""Time to wait for the servers on a transport other than the client's."""
+_PAUSE_S = 0.02
+_OTHER = {"udp": "tcp", "tcp": "udp"}
+
+
+async def check_transports(
+    options: argparse.Namespace, known: Sequence[KnownServer], replies: Sequence[StatusReply]
+) -> list[Finding]:
+    """Report the transport in use, a fallback to TCP, and servers that do not answer on TCP."""
+    answers = {reply.node: reply for reply in replies}
+    servers = [server for server in known if server.node in answers]
+    found = [note(line) for line in describe_transports(servers)]
+    if client_transport_of(options) is not None:
+        return found
+    if names := ", ".join(server.name for server in servers if server.transport == "tcp"):
+        found.append(
+            note(
+                f"UDP does not reach {names}, but TCP does. This is normal behind a firewall, a "
+                "load balancer or a tunnel; --transport tcp skips the attempt on UDP"
+            )
+        )
+    on_udp = [server for server in servers if server.transport == "udp"]
+    # Earlier releases have no TCP, and do not report their multicast.
+    wanted = {server.node for server in on_udp if answers[server.node].multicast}
+    addresses = [each.address for each in on_udp if each.address and each.node in wanted]
+    on_tcp = await _answering(options, "tcp", addresses, wanted) if addresses else set()
+    for server in on_udp:
+        if server.node not in on_tcp:
+            cause = (
+                "A firewall blocks the port, the server runs with --transport udp, or its TCP "
+                "port was in use when it started (see its log)"
+                if server.node in wanted
+                else "It runs an earlier release"
+            )
+            text = f"{server.name} does not answer on TCP, so only clients with UDP can reach it"
+            found.append(note(f"{text}. {cause}"))
+    return found
+
+
+async def working_transport(options: argparse.Namespace, given: Sequence[Address]) -> str:
+    """Return the built-in transport that the user did not choose, if the servers answer on it."""
+    other = _OTHER.get(options.transport)
+    return other if other is not None and await _answering(options, other, given, set()) else ""
+
+
+async def _answering(
+    options: argparse.Namespace, transport: str, addresses: Sequence[Address], wanted: set[int]
+) -> set[int]:
+    """Return the ids of the servers that answer on a transport, waiting for those in `wanted`."""
+    found: set[int] = set()
+    timeout_s = min(TIMEOUT_S, options.timeout or TIMEOUT_S)
+    with suppress(DistinvError):
+        async with InventoryClient(
+            options.cluster,
+            key=secret_of(options),
+            insecure=options.insecure,
+            servers=addresses,
+            transport=transport,
+            config=config_of(options),
+        ) as client:
+            with anyio.move_on_after(timeout_s):
+                # A poll can end before the client has heard of all the servers.
+                while not (found and found >= wanted):
+                    found |= {reply.node for reply in await client.status(digest=False)}
+                    await anyio.sleep(_PAUSE_S)
+    return found

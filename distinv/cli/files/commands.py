@@ -1,0 +1,373 @@
+"""`distinv import` and `distinv export`."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Literal
+
+from distinv.cli.files.mapping import add_mapping, mappings_of
+from distinv.cli.files.undo import run_undo
+from distinv.cli.options import Commands, add_client, add_partitions, with_client
+from distinv.cli.output import print_json, print_table, say, show_lines
+from distinv.cli.problems import DONE, REJECTED, describe, exit_status
+from distinv.cli.times import add_moment
+from distinv.errors import AnswerNeeded, InvalidRequest
+
+if TYPE_CHECKING:
+    from distinv.model import ImportReport
+
+_SHOWN = 20
+_SHARED_OPTIONS = (
+    *("format", "import_id", "dry_run", "in_units", "decimal", "encoding", "sheet"),
+    *("layout", "guess"),
+)
+_OWN_OPTIONS = (
+    *("kind", "create", "changed_orders", "archived_orders", "unmatched_returns"),
+    *("repeated_lines", "reference_prefix", "after_undo"),
+)
+"""Arguments of `import_file` that `distinv import` has, but `distinv count import` lacks."""
+
+
+def add_to(commands: Commands) -> None:
+    reading = commands.add_parser(
+        "import",
+        help="import items, stock or orders from a file",
+        description="Import the rows of a CSV, spreadsheet or JSON file. The whole file is "
+        "validated first, and errors are reported with their line numbers.",
+    )
+    source = reading.add_mutually_exclusive_group(required=True)
+    source.add_argument("file", metavar="FILE", nargs="?", help="file to import")
+    source.add_argument(
+        "--undo",
+        metavar="ID",
+        help="take back the import with this id, and list what has been sold since and cannot be "
+        "(default: import FILE)",
+    )
+    reading.add_argument(
+        "--kind",
+        choices=("items", "receive", "adjust", "set", "orders"),
+        help="type of the rows: items, goods received, adjustments, on-hand quantities, or "
+        "orders; required with FILE",
+    )
+    add_reading(reading)
+    reading.add_argument(
+        "--create",
+        action=argparse.BooleanOptionalAction,
+        help="create unknown items and locations; only for --kind items or --kind set (default: "
+        "create them unless the name looks like a typo)",
+    )
+    reading.add_argument(
+        "--after-undo",
+        choices=("rest", "all"),
+        help="how much to book of a file that was only partly undone (default: ask)",
+    )
+    _add_orders(reading)
+    writing = commands.add_parser(
+        "export",
+        help="export all stock or all items to a file",
+        description="Write a consistent snapshot of the stock to FILE. Identical stock produces "
+        "identical files, which `distinv import --kind set` can read.",
+    )
+    writing.add_argument("file", metavar="FILE", help="file to write")
+    writing.add_argument(
+        "--what", choices=("levels", "items"), default="levels", help="data to export"
+    )
+    writing.add_argument(
+        "--format",
+        choices=("csv", "jsonl", "xlsx"),
+        help="file format (default: from the file extension, otherwise csv)",
+    )
+    writing.add_argument(
+        "--for",
+        dest="reader",
+        choices=("excel",),
+        help="add item names, and format codes so that a spreadsheet does not alter them",
+    )
+    writing.add_argument(
+        "--separator", metavar="CHARACTER", help="CSV field separator (default: comma)"
+    )
+    add_moment(writing, "--at", "export the stock as it was at")
+    for parser, run in ((reading, _import), (writing, _export)):
+        add_client(parser)
+        add_partitions(parser)
+        parser.set_defaults(run=run)
+
+
+def _add_orders(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("orders", "Settings for --kind orders.")
+    group.add_argument(
+        "--changed-orders",
+        choices=("update", "add", "skip"),
+        help="what to do with an order that was booked before with other lines (default: ask)",
+    )
+    group.add_argument(
+        "--archived-orders",
+        choices=("new", "skip"),
+        help="what to do with an order that may be in the archived history (default: ask)",
+    )
+    group.add_argument(
+        "--unmatched-returns",
+        choices=("receive", "skip"),
+        help="what to do with a return whose sale is not found (default: ask)",
+    )
+    group.add_argument(
+        "--repeated-lines",
+        choices=("once", "add"),
+        help="how to count an item that an order lists under several statuses, or that a stock "
+        "list repeats (default: ask)",
+    )
+    group.add_argument(
+        "--reference-prefix",
+        metavar="TEXT",
+        help="put this text before each order reference, for order numbers that restart "
+        "(default: none)",
+    )
+
+
+def add_reading(parser: argparse.ArgumentParser) -> None:
+    """Add the options shared by `distinv import` and `distinv count import`."""
+    group = parser.add_argument_group(
+        "file format", "Settings that you omit are detected from the file."
+    )
+    group.add_argument(
+        "--format",
+        choices=("csv", "json", "jsonl", "xlsx"),
+        help="file format (default: detected from the content and the file name)",
+    )
+    add_mapping(group)
+    group.add_argument(
+        "--decimal",
+        choices=(".", ","),
+        help="decimal mark, for ambiguous numbers such as 1,250 (default: detected)",
+    )
+    group.add_argument(
+        "--in-units",
+        action=argparse.BooleanOptionalAction,
+        help="read quantities in the item's unit, so that 25 means 25 kg and not 25 g (default: "
+        "detected)",
+    )
+    group.add_argument(
+        "--encoding",
+        metavar="NAME",
+        help="text encoding, such as cp1252 or utf-16 (default: detected)",
+    )
+    group.add_argument(
+        "--separator", metavar="CHARACTER", help="CSV field separator (default: detected)"
+    )
+    group.add_argument("--sheet", metavar="NAME", help="worksheet to read (default: detected)")
+    parser.add_argument(
+        "--import-id",
+        metavar="ID",
+        help="unique id that prevents the import from being applied twice (default: a hash of "
+        "the file; --kind set uses no id by default)",
+    )
+    parser.add_argument(
+        "--skip-errors",
+        action="store_true",
+        help="skip lines with errors instead of stopping",
+    )
+    parser.add_argument(
+        "--refused",
+        metavar="FILE",
+        help="write rejected lines to this file, so that you can correct and import them",
+    )
+    parser.add_argument(
+        "--dry-run",
+        action="store_true",
+        help="show what would change and what would be rejected, without changing anything",
+    )
+
+
+# --- import -----------------------------------------------------------------------------------
+
+
+_CUT_SHORT = "Import the unchanged file again; lines that were already applied will be skipped."
+_CUT_SHORT_SET = (
+    "Import the file again. The import will restart from the first line, and will overwrite any "
+    "stock changes made in the meantime."
+)
+
+
+def _import(options: argparse.Namespace) -> int:
+    if options.undo is not None:
+        return run_undo(options)
+    if options.kind is None:
+        raise InvalidRequest("--kind is required: items, receive, adjust, set or orders")
+    return run_import(options, **{name: getattr(options, name) for name in _OWN_OPTIONS})
+
+
+def run_import(options: argparse.Namespace, **arguments: Any) -> int:
+    """Import the file named in the options, and print the report or the open questions."""
+    from distinv.cli.files.questions import as_count_options, as_options, lines_of
+    from distinv.files.questions import asking, respelled, respelled_report
+
+    spell = as_count_options if arguments["kind"] == "count" else as_options
+    restarts = arguments["kind"] == "set" and options.import_id is None
+    if not options.dry_run:
+        options.cut_short = _CUT_SHORT_SET if restarts else _CUT_SHORT
+    try:
+        report = respelled_report(_import_file(options, arguments), spell)
+    except AnswerNeeded as error:
+        questions = [respelled(each, spell) for each in error.questions]
+        say(*lines_of(questions, "distinv: "), to=sys.stderr)
+        if options.json:
+            print_json({"error": describe(asking(*questions))})
+        return exit_status(error)
+    if report.unconfirmed and not options.remember:
+        say(
+            f"warning: guessed the roles of {_some(report.unconfirmed, len(report.unconfirmed))}. "
+            "Confirm the layout at a terminal, or check and save it with --dry-run --remember NAME",
+            to=sys.stderr,
+        )
+    if options.json:
+        print_json(report)
+    else:
+        if arguments["kind"] != "count" and (report.seq or report.applied + report.replayed):
+            say(f"import id: {report.import_id}")
+        _show(report)
+        summary = _summary(report, restarts=restarts, has_orders=arguments["kind"] == "orders")
+        say(*lines_of(report.questions, "question: "), summary)
+    return REJECTED if report.errors else DONE
+
+
+def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> ImportReport:
+    from distinv.cli.files.import_run import import_by_layout
+
+    def show(preview: ImportReport) -> None:
+        _show(preview)
+        totals = preview.totals
+        if rows := [(at, f"{totals[at][unit]:f}", unit) for at in totals for unit in totals[at]]:
+            print_table(("location", "total units", "unit"), rows)
+        say(_summary(preview))
+
+    given = {
+        **{name: getattr(options, name) for name in _SHARED_OPTIONS},
+        "on_error": "skip" if options.skip_errors else "stop",
+        "separator": _separator_of(options),
+        "refused_to": options.refused,
+        **mappings_of(options),
+        **arguments,
+    }
+    given = {name: value for name, value in given.items() if value is not None}
+    return import_by_layout(options, given, show)
+
+
+def _separator_of(options: argparse.Namespace) -> str | None:
+    """Return the separator, accepting `tab` and `\\t` for the tab character."""
+    return {"tab": "\t", "\\t": "\t"}.get(options.separator, options.separator)
+
+
+def _show(report: ImportReport) -> None:
+    for note in report.notes:
+        say(f"note: {note}")
+    if report.dry_run and (
+        read := [
+            f"{heading} as {name}" for heading, name in report.columns.items() if heading != name
+        ]
+    ):
+        say(f"columns: {', '.join(read)}")
+    if report.unused_columns:
+        say(f"unused columns: {_some(report.unused_columns, len(report.unused_columns))}")
+    for what, names, count in (
+        ("items", report.new_items, report.new_item_count),
+        ("locations", report.new_locations, len(report.new_locations)),
+    ):
+        if count and (report.dry_run or not report.errors):
+            say(f"new {what}: {_some(names, count)}")
+    if report.statuses and (report.dry_run or report.errors):
+        statuses = [
+            (each.status or "(empty)", each.lines, each.meaning or "unknown")
+            for each in report.statuses[:_SHOWN]
+        ]
+        print_table(("status", "lines", "meaning"), statuses)
+        if len(report.statuses) > _SHOWN:
+            say(f"… and {len(report.statuses) - _SHOWN} more")
+    if report.dry_run and report.largest_changes:
+        rows = [
+            (each.sku, each.location, each.before, each.after) for each in report.largest_changes
+        ]
+        title = f"{report.level_change_count} levels would change; the largest changes:"
+        print_table(("sku", "location", "before", "after"), rows, title=title)
+    if report.errors:
+        # The answers follow the table, because options that a table has wrapped cannot be pasted.
+        errors = [
+            (error.line, error.code, error.question.text if error.question else error.message)
+            for error in report.errors[:_SHOWN]
+        ]
+        print_table(("line", "code", "message"), errors)
+        if report.refused > len(errors):
+            say(f"… and {report.refused - len(errors)} more")
+
+
+def _some(names: Sequence[str], count: int) -> str:
+    few = ", ".join(names[:5])
+    return few if count <= 5 else f"{few} and {count - 5} more"
+
+
+def _summary(report: ImportReport, *, restarts: bool = False, has_orders: bool = False) -> str:
+    idle = [f"{report.without_effect} without effect"] if report.without_effect else []
+    if report.dry_run:
+        idle += [f"{report.replayed} already applied"] if report.replayed else []
+        return ", ".join([f"{report.lines} lines", *idle, f"{report.refused} would be rejected"])
+    parts = [f"{report.lines} lines", f"{report.applied} applied", *idle]
+    if report.replayed:
+        parts.append(f"{report.replayed} already applied by an earlier run")
+    if report.refused:
+        parts.append(f"{report.refused} rejected")
+    summary = ", ".join(parts)
+    if not report.refused:
+        if report.replayed and not report.applied:
+            option = "--reference-prefix" if has_orders else "--import-id"
+            return f"{summary}. To apply them again, use a different {option}"
+        return summary
+    # Orders are compared with the ledger, so a changed file cannot book them twice.
+    may_change = has_orders or not report.applied + report.replayed
+    if may_change and any(each.answers for each in report.questions):
+        return f"{summary}. Correct the file, or add an answer from above to the command"
+    if report.lines == report.applied + report.replayed + report.refused + report.without_effect:
+        if not report.applied + report.replayed:
+            return f"{summary}. Correct the file, and import it again"
+        return f"{summary}. Import the rejected lines from a separate file"
+    if may_change:
+        return f"{summary}; the import stopped. Correct the file, or use --skip-errors"
+    if restarts:
+        return (
+            f"{summary}; the import stopped. Correct the file and import it again; the import "
+            "will restart from the first line"
+        )
+    # A corrected file would count as a new import, and would repeat the lines already applied.
+    return (
+        f"{summary}; the import stopped. To resume it, import the unchanged file with --skip-errors"
+    )
+
+
+# --- export -----------------------------------------------------------------------------------
+
+
+def _export(options: argparse.Namespace) -> int:
+    if options.file == "-":
+        raise InvalidRequest(
+            "cannot export to standard output, because an export is written atomically; give a "
+            "file name"
+        )
+    name = str(options.file).lower()
+    is_json = name.endswith((".jsonl", ".ndjson"))
+    format: Literal["csv", "jsonl", "xlsx"] = options.format or (
+        "jsonl" if is_json else "xlsx" if name.endswith(".xlsx") else "csv"
+    )
+    report = with_client(
+        options,
+        lambda client: client.export(
+            options.file,
+            what=options.what,
+            format=format,
+            for_excel=options.reader == "excel",
+            at=options.at,
+            separator=_separator_of(options),
+        ),
+    )
+    digest = f", digest {report.digest}" if report.digest else ""
+    line = f"{report.path}: {report.rows} rows at seq {report.seq}{digest}"
+    return show_lines(options, report, line)

@@ -1,0 +1,1 @@
+"""Commands that back up, verify, archive and recover a store."""

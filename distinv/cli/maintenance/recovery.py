@@ -1,0 +1,225 @@
+"""`distinv backup`, `restore` and `recover`: backups and disaster recovery."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from distinv._util.times import (
+    format_time,
+)
+from distinv.cli.options import (
+    Commands,
+    add_client,
+    add_json,
+    reads_file,
+    run_on,
+    utf8_path,
+    with_client,
+)
+from distinv.cli.output import say, show_lines
+from distinv.cli.progress import showing_progress
+from distinv.cli.times import seq_or_time
+from distinv.errors import ConfigError
+
+if TYPE_CHECKING:
+    from distinv.runtime.maintenance.restore import BackupInfo
+
+_WARNING = (
+    "Recover only if a majority of the servers is permanently lost. Cluster {name} will "
+    "continue with this server alone, using the data in {data}. This server's log ends at {end} "
+    "(term, leader, entry), and its store is at seq {seq}. If several servers survive, choose "
+    "the one with the latest log: compare the term first, then the leader, then the entry. "
+    "Commands that are missing from that log will be lost, even if they were acknowledged. "
+    "Never restart the other servers with their old data; start them with empty directories, "
+    "and they will rejoin. To proceed, run: distinv recover --data {data} --force {name}"
+)
+
+_LOG_WARNING = (
+    "This creates a new shared log from {data}, whose log ends at entry {index}. Stop all "
+    "servers, and recover from the server with the highest entry number. Commands that are "
+    "missing from that server's log will be lost, even if they were acknowledged. Afterwards, "
+    "start all servers with the new URL and empty directories, and restart the clients. To "
+    "proceed, add --force {name}"
+)
+
+
+def add_to(commands: Commands) -> None:
+    backup = commands.add_parser(
+        "backup",
+        help="back up a cluster or a server's store to a file",
+        description="Write a backup of the whole cluster to FILE. With --cluster, download it "
+        "from any machine; this needs the cluster key or the right `operate`, and the file "
+        "contains every acknowledged command. With --data, copy the store of a running or stopped "
+        "server on this machine; the file contains every command that this server has applied.",
+    )
+    backup.add_argument(
+        "--data",
+        metavar="DIR",
+        type=utf8_path,
+        help="a server's data directory, instead of --cluster",
+    )
+    add_client(backup, required=False)
+    backup.set_defaults(run=_back_up)
+    restore = _add(
+        commands,
+        "restore",
+        "create a new cluster from a backup",
+        "Restore a backup into DIR. This creates the first server of a new cluster with the "
+        "same name. Start that server with `distinv serve`, and start any other servers with "
+        "empty directories. With --log, the backup is restored to a new shared log instead, and "
+        "all servers start with empty directories. FILE can also be the database of an "
+        "InventoryStore.",
+        data="data directory to create; it must be empty if it exists",
+        run=_restore,
+    )
+    backup.add_argument("file", metavar="FILE", type=utf8_path, help="backup file to create")
+    restore.add_argument("file", metavar="FILE", type=utf8_path, help="backup file to restore")
+    restore.add_argument(
+        "--log", metavar="URL", help="restore to a new shared log instead of --data"
+    )
+    restore.add_argument(
+        "--cluster",
+        metavar="NAME",
+        help="name of the new cluster (default: the name in the backup)",
+    )
+    restore.add_argument(
+        "--keep-numbers",
+        action="store_true",
+        help="continue numbering commands and ids where the backup ends, without a gap; safe "
+        "only if no commands ran after the backup",
+    )
+    restore.add_argument(
+        "--until",
+        metavar="SEQ|TIME",
+        type=seq_or_time,
+        help="restore the state just before this seq, or a time such as 2026-01-31T08:00; the "
+        "command with this seq is dropped, along with all later ones (default: drop nothing)",
+    )
+    recover = _add(
+        commands,
+        "recover",
+        "restart from one server after losing the majority",
+        "Turn a stopped server into the first server of a new cluster, keeping all its data. "
+        "Commands that never reached this server are lost. Without --force, the command only "
+        "explains the risk and changes nothing.",
+        data="the server's data directory",
+        run=_recover,
+    )
+    recover.add_argument(
+        "--log", metavar="URL", help="create a new shared log at this URL from the data"
+    )
+    recover.add_argument(
+        "--force",
+        metavar="NAME",
+        help="confirm that you accept possible data loss by giving the cluster name",
+    )
+
+
+def _add(
+    commands: Commands,
+    name: str,
+    text: str,
+    description: str,
+    *,
+    data: str,
+    run: Callable[[argparse.Namespace], int],
+) -> argparse.ArgumentParser:
+    parser = commands.add_parser(name, help=text, description=description)
+    parser.add_argument(
+        "--data", metavar="DIR", type=utf8_path, required=run is not _restore, help=data
+    )
+    add_json(parser)
+    parser.set_defaults(run=run)
+    return parser
+
+
+def _back_up(options: argparse.Namespace) -> int:
+    from distinv.runtime.maintenance.backup import back_up
+    from distinv.runtime.maintenance.download import download_backup
+
+    if not reads_file(options, options.data, "--data DIR"):
+        download = partial(download_backup, path=options.file)
+        return _run(options, lambda: with_client(options, download), "backed up")
+    return _run(options, lambda: back_up(options.data, options.file), "backed up")
+
+
+def _restore(options: argparse.Namespace) -> int:
+    from distinv.runtime.maintenance.backup import restore
+    from distinv.runtime.maintenance.new_log import restore_to_log
+
+    if (options.data is None) == (options.log is None):
+        raise ConfigError("exactly one of --data DIR and --log URL is required")
+    how = {
+        "cluster_name": options.cluster,
+        "keep_numbers": options.keep_numbers,
+        "until": options.until,
+    }
+    if options.log is None:
+        return _run(options, lambda: restore(options.file, options.data, **how), "restored")
+    create = partial(restore_to_log, options.file, options.log, **how)
+    return _run(options, lambda: run_on("asyncio", create), "created a shared log for")
+
+
+def _recover(options: argparse.Namespace) -> int:
+    from distinv.runtime.maintenance.new_log import recover_to_log
+    from distinv.runtime.maintenance.recovery import inspect, recover
+
+    found = inspect(options.data)
+    if options.force is None:
+        raise ConfigError(
+            (_WARNING if options.log is None else _LOG_WARNING).format(
+                index=found.position.index,
+                name=found.cluster_name,
+                data=options.data,
+                end=f"{found.position.ballot}.{found.position.index}",
+                seq=found.seq,
+            )
+        )
+    if options.force != found.cluster_name:
+        raise ConfigError(
+            f"{options.data} belongs to cluster {found.cluster_name!r}, not {options.force!r}; "
+            "--force must match the cluster name"
+        )
+    if options.log is not None:
+        create = partial(recover_to_log, options.data, options.log)
+        return _run(options, lambda: run_on("asyncio", create), "created a shared log for")
+    return _run(options, lambda: recover(options.data), "recovered")
+
+
+def _run(options: argparse.Namespace, operation: Callable[[], BackupInfo], done: str) -> int:
+    with showing_progress():
+        found = operation()
+    return _report(options, found, done)
+
+
+def _report(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
+    from distinv.model import datetime_of
+
+    found_at = datetime_of(found.time_us)
+    if found.warning:
+        say(f"distinv: warning: {found.warning}", to=sys.stderr)
+    value = {
+        "cluster": found.cluster_name,
+        "seq": found.seq,
+        "time": found_at,
+        "digest": found.digest,
+        "path": str(found.path),
+    }
+    lines = [
+        f"{done} cluster {found.cluster_name!r} up to seq {found.seq} "
+        f"({format_time(found_at)}), digest {found.digest}: {found.path}"
+    ]
+    if found.warning:
+        value["warning"] = found.warning
+    if (dropped := found.dropped) is not None:
+        end = datetime_of(dropped.time_us)
+        value["dropped"] = {"commands": dropped.commands, "seq": dropped.seq, "time": end}
+        lines.append(
+            f"dropped {dropped.commands} later command{'s' * (dropped.commands != 1)}; the backup "
+            f"ends at seq {dropped.seq} ({format_time(end)})"
+        )
+    return show_lines(options, value, *lines)

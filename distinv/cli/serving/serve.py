@@ -1,0 +1,225 @@
+"""`distinv serve`: run one server until it is stopped."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import logging
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from distinv._util.hosts import format_address
+from distinv._util.platforms import require_posix
+from distinv.cli.cluster.limits import add_limits, with_limits
+from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
+from distinv.cli.options import (
+    Commands,
+    add_json,
+    add_network,
+    background_tasks,
+    config_of,
+    count,
+    listen_address,
+    require_extra,
+    run_on,
+    servers_of,
+    transport_of,
+)
+from distinv.cli.output import print_json
+from distinv.cli.problems import DONE, ServerStopped
+from distinv.cli.serving.background import output_in_background
+
+if TYPE_CHECKING:
+    from anyio.abc import TaskGroup
+
+    from distinv.runtime.cluster import Cluster
+
+
+def add_to(commands: Commands) -> None:
+    parser = commands.add_parser(
+        "serve",
+        help="run a server",
+        description="Run one server of a cluster. It discovers the other servers automatically, "
+        "and logs to standard error. On SIGTERM or SIGINT it transfers leadership "
+        "and stops.",
+    )
+    parser.add_argument(
+        "--data", metavar="DIR", required=True, help="directory for the server's persistent data"
+    )
+    parser.add_argument("--name", help="server name (default: the last component of DIR)")
+    parser.add_argument(
+        "--expect",
+        metavar="N",
+        type=count,
+        help="wait for N servers before creating the cluster (default: start with the servers "
+        "that are found)",
+    )
+    parser.add_argument(
+        "--log",
+        metavar="URL",
+        help="use a shared log instead of electing a leader: postgresql://HOST/DATABASE or "
+        "nats://HOST:4222",
+    )
+    parser.add_argument(
+        "--election", metavar="NAME", default="bully", help="election plugin, such as bully or ring"
+    )
+    parser.add_argument(
+        "--multicast",
+        metavar="NAME",
+        default="fanout",
+        help="multicast plugin, such as fanout or group",
+    )
+    parser.add_argument(
+        "--storage",
+        metavar="NAME",
+        default="journal",
+        help="storage plugin, such as journal or memory",
+    )
+    parser.add_argument(
+        "--preempt",
+        action="store_true",
+        help="take over leadership if the current leader has a lower server id",
+    )
+    parser.add_argument(
+        "--bind",
+        metavar="HOST:PORT",
+        help="address to listen on (default: all interfaces if a key is set, otherwise "
+        "loopback; port 4747 if it is free)",
+    )
+    parser.add_argument(
+        "--advertise",
+        metavar="HOST:PORT",
+        help="public address of this server if it is behind NAT or port forwarding; requires "
+        "--log (default: the server's own addresses and port)",
+    )
+    parser.add_argument(
+        "--metrics",
+        metavar="HOST:PORT",
+        help="serve /metrics, /healthz and /readyz on this address",
+    )
+    add_limits(parser)
+    add_monitoring(parser)
+    parser.add_argument(
+        "--until-stdin-closes",
+        action="store_true",
+        help="stop when standard input is closed (useful if another program starts the server)",
+    )
+    add_json(parser)
+    add_network(parser)
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    require_posix()
+    with output_in_background(), ExitStack() as stack:
+        set_up_log(options)
+        plugins: list[object] = []
+        if options.metrics is not None:
+            require_extra("metrics", "prometheus_client")
+            from distinv.telemetry.metrics import ServerMetrics
+
+            metrics = ServerMetrics()
+            bound = stack.enter_context(metrics.serving(*listen_address(options.metrics)))
+            logging.getLogger("distinv").info(
+                "metrics are at http://%s/metrics", format_address(bound)
+            )
+            plugins.append(metrics)
+        if options.traces:
+            plugins.append(stack.enter_context(exported_traces("distinv")))
+        run_on(options.backend, partial(_serve, options, plugins))
+    return DONE
+
+
+async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
+    import anyio
+
+    from distinv.runtime.cluster import Cluster
+    from distinv.transport.tcp_with_udp import open_udp_and_tcp
+
+    gc.freeze()  # Modules live until exit, so garbage collections can skip them.
+    cluster = Cluster(
+        options.cluster,
+        data_dir=options.data,
+        expect=options.expect,
+        election=options.election,
+        multicast=options.multicast,
+        discovery=options.discovery,
+        transport=transport_of(options, open_udp_and_tcp),
+        storage=options.storage,
+        key=options.key,
+        bind=options.bind,
+        advertise=options.advertise,
+        servers=servers_of(options),
+        insecure=options.insecure,
+        server_name=options.name,
+        config=with_limits(config_of(options), options),
+        preempt=options.preempt,
+        seed=options.seed,
+        plugins=plugins,
+        log=options.log,
+    )
+    # A signal that arrives during startup is queued until the server can be stopped.
+    with anyio.open_signal_receiver(*_stopping_signals()) as signals:
+        async with cluster:
+            _announce(options, "listening", cluster)
+            async with background_tasks() as group:
+                group.start_soon(_stop_on_signal, signals, cluster, group)
+                if options.until_stdin_closes:
+                    group.start_soon(_stop_on_end_of_input, cluster)
+                group.start_soon(_announce_ready, options, cluster)
+                try:
+                    await cluster.serve()
+                except Exception as error:  # The traceback has already been logged.
+                    raise ServerStopped(str(error) or repr(error)) from None
+            _announce(options, "stopped", cluster)
+
+
+def _stopping_signals() -> list[signal.Signals]:
+    """Return the signals that stop the server, omitting SIGHUP if `nohup` has disabled it."""
+    ignored = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return [signal.SIGTERM, signal.SIGINT, *([] if ignored else [signal.SIGHUP])]
+
+
+async def _stop_on_signal(
+    signals: AsyncIterator[signal.Signals], cluster: Cluster, group: TaskGroup
+) -> None:
+    async for number in signals:
+        if not cluster.stopping:
+            group.start_soon(cluster.stop)
+        elif number != signal.SIGHUP:  # SIGHUP arrives twice, from the shell and from the kernel.
+            os._exit(128 + number)  # A second signal forces an immediate exit.
+
+
+async def _stop_on_end_of_input(cluster: Cluster) -> None:
+    import anyio
+
+    while True:
+        await anyio.wait_readable(sys.stdin.fileno())
+        if not os.read(sys.stdin.fileno(), 4_096):
+            await cluster.stop()
+            return
+
+
+async def _announce_ready(options: argparse.Namespace, cluster: Cluster) -> None:
+    with suppress(Exception):  # `serve` reports any failure.
+        await cluster.ready()
+        _announce(options, "ready", cluster)
+
+
+def _announce(options: argparse.Namespace, event: str, cluster: Cluster) -> None:
+    if not options.json:
+        return
+    fields: dict[str, Any] = {
+        "event": event,
+        "cluster": cluster.name,
+        "name": cluster.server_name,
+        "node": f"{cluster.node_id:016x}",
+        "address": cluster.address,
+        "pid": os.getpid(),
+    }
+    print_json(fields)

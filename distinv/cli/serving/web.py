@@ -1,0 +1,243 @@
+"""`distinv web`: serve the inventory over HTTP."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import gc
+import logging
+import signal
+import socket
+import sys
+from collections.abc import Mapping
+from contextlib import ExitStack, nullcontext, suppress
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any
+
+from distinv._util.hosts import format_address
+from distinv.cli.help import describe_default
+from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
+from distinv.cli.options import (
+    Commands,
+    add_client,
+    listen_address,
+    make_client,
+    require_extra,
+    with_client,
+)
+from distinv.cli.output import say
+from distinv.cli.problems import DONE
+from distinv.cli.serving.background import output_in_background
+from distinv.errors import ConfigError
+
+if TYPE_CHECKING:
+    from starlette.types import ASGIApp, Receive, Scope, Send
+
+    from distinv.client.client import InventoryClient
+
+LOGGER = logging.getLogger("distinv.web")
+
+_SHUTDOWN_S = 2
+"""Time to wait at shutdown before cancelling the remaining requests."""
+_YOUNG_OBJECTS = 50_000
+"""Garbage collection threshold. Python's default makes the collector run too often under load."""
+_OPEN_FILES = 8_192
+"""Number of open files that the server needs. The usual system limit of 1,024 is too low."""
+
+
+def add_to(commands: Commands) -> None:
+    parser = commands.add_parser(
+        "web",
+        help="serve the HTTP API and the live page",
+        description="Serve the inventory over HTTP, for programs in any language. On a loopback "
+        "address, a request without a credential has the rights of --key. On any "
+        "other address, or with --credentials-only, every request needs a "
+        "credential.",
+    )
+    parser.add_argument(
+        "--bind",
+        metavar="HOST:PORT",
+        default="127.0.0.1:8080",
+        help="address to listen on; [::]:PORT means all IPv4 and IPv6 addresses",
+    )
+    parser.add_argument(
+        "--credentials-only",
+        action="store_true",
+        help="require a credential even on a loopback address; use this behind a proxy",
+    )
+    parser.add_argument(
+        "--trust-proxy",
+        action="store_true",
+        help="give requests from a proxy the rights of --key, even without a credential; the "
+        "proxy must then authenticate every request",
+    )
+    parser.add_argument(
+        "--allow-host",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="additional host name to accept for /metrics and for requests without a credential "
+        "(can be repeated)",
+    )
+    parser.add_argument(
+        "--allow-origin",
+        metavar="URL",
+        action="append",
+        default=[],
+        help="let the scripts of a web application, such as https://shop.example, call the API "
+        "(CORS; can be repeated)",
+    )
+    parser.add_argument(
+        "--path-prefix",
+        metavar="PATH",
+        default="",
+        help="path under which a proxy serves the API and the page, such as /stock",
+    )
+    parser.add_argument(
+        "--no-page",
+        action="store_true",
+        help="serve only the API; do not serve the live page or keep the stock in memory",
+    )
+    add_monitoring(parser)
+    add_client(parser)
+    describe_default(parser, "--backend", "uvloop if it is installed, otherwise asyncio")
+    parser.set_defaults(run=run, backend="uvloop" if find_spec("uvloop") else "asyncio")
+
+
+def run(options: argparse.Namespace) -> int:
+    if options.backend == "trio":
+        raise ConfigError("the HTTP server requires asyncio or uvloop; omit --backend")
+    require_extra("web", "starlette", "uvicorn", "httptools", "jinja2", "prometheus_client")
+    with _listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
+        set_up_log(options)
+        access = _access(options, listening.getsockname()[0])
+        _allow_many_connections()
+        if options.traces:
+            options.tracer = stack.enter_context(exported_traces("distinv-web"))
+        stack.callback(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM))
+        with_client(options, lambda client: _serve(client, listening, options, access))
+    return DONE
+
+
+def _listen(bind: str) -> socket.socket:
+    from distinv.transport.sockets import open_listener
+
+    try:
+        listening = open_listener(*listen_address(bind))
+    except OSError as error:
+        raise ConfigError(f"cannot listen on {bind}: {error.args[-1]}") from None
+    # Accepted connections inherit this option. Without it, a body lags its headers by 40 ms.
+    listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listening
+
+
+def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
+    """Return the access control and proxy arguments for `make_app`. Raises ConfigError."""
+    from distinv.transport.resolve import is_ip_address, is_loopback
+    from distinv.transport.sockets import canonical_host
+    from distinv.web.app import LOOPBACK_HOSTS
+    from distinv.web.cors import checked_origins
+    from distinv.web.prefix import checked_prefix
+
+    is_local = is_loopback(address)
+    needs_credential = options.credentials_only or not is_local
+    if options.trust_proxy and needs_credential:
+        raise ConfigError(
+            "--trust-proxy requires a loopback address in --bind, and cannot be combined with "
+            "--credentials-only"
+        )
+    allowed = [canonical_host(name.strip("[]")) for name in options.allow_host]
+    for name, host in zip(options.allow_host, allowed):
+        if not is_ip_address(host) and (not name or set(name) & set(":/* []")):
+            raise ConfigError(
+                f"--allow-host expects a host name such as shop.example, not {name!r}"
+            )
+    origins = checked_origins(options.allow_origin)
+    if not needs_credential:
+        risk = (
+            "--trust-proxy gives proxied requests the same rights, so the proxy must "
+            "authenticate every request"
+            if options.trust_proxy
+            else "if you run a proxy or tunnel, use --credentials-only, because proxied requests "
+            "can look like local ones"
+        )
+        LOGGER.warning("requests without a credential have the rights of this process; %s", risk)
+        for origin in sorted(origins):
+            LOGGER.warning("every page of %s has these rights too, through --allow-origin", origin)
+    hosts = *LOOPBACK_HOSTS, listen_address(options.bind)[0], *allowed
+    return {
+        "needs_credential": needs_credential,
+        "hosts": hosts if is_local or options.allow_host else None,
+        "direct": not options.trust_proxy,
+        "origins": origins,
+        "path_prefix": checked_prefix(options.path_prefix),
+    }
+
+
+def _allow_many_connections() -> None:
+    if sys.platform != "win32":
+        import resource
+
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if 0 < soft < _OPEN_FILES:
+            with suppress(OSError, ValueError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (min(_OPEN_FILES, hard), hard))
+
+
+async def _serve(
+    client: InventoryClient,
+    listening: socket.socket,
+    options: argparse.Namespace,
+    access: Mapping[str, Any],
+) -> None:
+    import uvicorn
+
+    from distinv.client.live import LiveStock
+    from distinv.web.app import make_app
+    from distinv.web.protocol import HttpProtocol
+
+    where = format_address(listening.getsockname())
+    async with nullcontext() if options.no_page else LiveStock(client) as stock:
+        app = make_app(
+            client,
+            open_client=lambda credential: make_client(options, credential),
+            stock=stock,
+            **access,
+        )
+        config = uvicorn.Config(
+            _continuing_traces(app) if options.traces else app,
+            http=HttpProtocol,
+            ws="none",
+            log_config=None,
+            access_log=False,
+            proxy_headers=False,
+            server_header=False,
+            lifespan="on",
+            timeout_graceful_shutdown=_SHUTDOWN_S,
+        )
+        server = uvicorn.Server(config)
+        logging.getLogger("uvicorn.error").addFilter(_is_not_a_cancellation)
+        # uvicorn shuts down on SIGTERM and then raises it again, which would lose the last spans.
+        signal.signal(signal.SIGTERM, lambda *_: setattr(server, "should_exit", True))
+        is_open = not access["needs_credential"]
+        who = "for programs on this machine" if is_open else "for clients with a credential"
+        say(f"http://{where} serves the cluster {options.cluster!r} {who}")
+        gc.freeze()
+        gc.set_threshold(_YOUNG_OBJECTS)
+        await server.serve(sockets=[listening])
+
+
+def _is_not_a_cancellation(record: logging.LogRecord) -> bool:
+    """Drop the traceback of each request that a shutdown cancels. uvicorn logs their number."""
+    return not (record.exc_info and isinstance(record.exc_info[1], asyncio.CancelledError))
+
+
+def _continuing_traces(app: ASGIApp) -> ASGIApp:
+    from distinv.telemetry.tracing import continuing
+    from distinv.web.guards import headers_of
+
+    async def traced(scope: Scope, receive: Receive, send: Send) -> None:
+        with continuing(headers_of(scope) if scope["type"] == "http" else {}):
+            await app(scope, receive, send)
+
+    return traced

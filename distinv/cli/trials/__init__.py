@@ -1,0 +1,1 @@
+"""Commands that start clusters of their own, to show or to test distinv."""

@@ -1,0 +1,1 @@
+"""Requests about the cluster itself: status, key rotation and backups."""

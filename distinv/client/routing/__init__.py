@@ -1,0 +1,1 @@
+"""Finding the servers, and choosing the one to use."""

@@ -1,0 +1,237 @@
+"""Server discovery for a client: which servers belong to its cluster, and how to reach them.
+
+The finder keeps the table of servers, and sends the searches and pings. `router.py` chooses the
+current server from that table. Where a method takes `is_connected`, the flag says whether there is
+a current server. `is_urgent` is true if there is none, or if that server has no leader.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from random import Random
+
+from distinv.client.availability import ConnectionProblems
+from distinv.client.retries import Backoff
+from distinv.client.routing.dialer import Dialer
+from distinv.client.routing.servers import Server, ServerTable
+from distinv.config import Limits, Timing
+from distinv.entry import NodeId
+from distinv.transport.api import Address
+from distinv.wire.codec import encode
+from distinv.wire.endpoint import Endpoint, Incoming
+from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping
+
+
+class Finder:
+    """Searches for servers, and admits only those of the client's own cluster and history."""
+
+    def __init__(
+        self,
+        *,
+        cluster_name: str,
+        endpoint: Endpoint,
+        timing: Timing,
+        limits: Limits,
+        random: Random,
+        targets: Callable[[], Sequence[Address]],
+        medium: str | None,
+        falls_back: bool,
+        is_bound: Callable[[], bool],
+        on_forgotten: Callable[[], None],
+    ) -> None:
+        """Create the finder.
+
+        `is_bound` returns whether the client has a session or has seen data. `on_forgotten` is
+        called after the finder has discarded the cluster's servers, to look for another cluster.
+        """
+        self.table = ServerTable(limits.servers_max)
+        self._cluster_name = cluster_name
+        self._endpoint = endpoint
+        self._timing = timing
+        self._limits = limits
+        self._random = random
+        self._targets = targets
+        self._is_bound = is_bound
+        self._on_forgotten = on_forgotten
+        self._seek = encode(Discover(cluster_name))
+        self.dialer = Dialer(
+            medium=medium,
+            falls_back=falls_back,
+            endpoint=endpoint,
+            timing=timing,
+            discover=self._seek,
+            table=self.table,
+        )
+        self.problems = ConnectionProblems(cluster_name, has_key=bool(endpoint.key_prints))
+        self.lost_at = 0
+        """Time when the current server was lost. Only servers seen since then count as alive."""
+        self.seen_at = 0
+        """Time of the last message from a server of this client's cluster."""
+        self.forked: dict[NodeId, int] = {}
+        """Servers that are missing changes that this client has seen. Each value is the time of
+        detection.
+        """
+        self._duplicate_clusters: dict[int, int] = {}
+        """Ids of other clusters with the same name, with the time at which each was first seen."""
+        self._search_backoff = Backoff(random, timing.client_ping_us, timing.beacon_us)
+        self.search_at = 0
+        self._searched_at: int | None = None
+        self._pings = 0
+
+    # --- The client's own cluster -------------------------------------------------------------
+
+    def admits(self, incoming: Incoming, beacon: Beacon, now: int, *, is_connected: bool) -> bool:
+        """Return whether a beacon comes from this client's cluster.
+
+        The client stays with the first cluster that it finds, because its session and data would be
+        invalid in any other. As an exception, a client with no session and no data may switch to
+        the beacon's cluster when its own servers are all unreachable.
+        """
+        if beacon.cluster_name != self._cluster_name:
+            return False
+        endpoint = self._endpoint
+        if beacon.cluster_id and endpoint.cluster_id == 0:
+            endpoint.cluster_id = beacon.cluster_id
+            self.lost_at = now
+        if not incoming.foreign and beacon.cluster_id in (0, endpoint.cluster_id):
+            return incoming.peer not in self.forked
+        if self.dialer.is_stray(incoming.address):
+            return False
+        self.problems.foreign(incoming.address, beacon.cluster_id)
+        if len(self._duplicate_clusters) < self._limits.servers_max:
+            self._duplicate_clusters.setdefault(beacon.cluster_id, now)
+        if is_connected:
+            return False
+        if self._is_bound():
+            # A cluster that ran at the same time as the client's own cannot be a restore of it.
+            if self._duplicate_clusters.get(beacon.cluster_id, now) >= self.seen_at:
+                self.problems.other_history = incoming.address
+            return False
+        if not self._all_servers_silent(now):
+            return False
+        endpoint.cluster_id = beacon.cluster_id
+        self._forget_cluster(now)
+        return True
+
+    def record(self, incoming: Incoming, beacon: Beacon, now: int, *, is_connected: bool) -> Server:
+        """Enter the sender of an admitted beacon in the table, and open a link to it."""
+        address = incoming.address
+        if self.dialer.is_active:
+            address = self.dialer.on_beacon(incoming.peer, address, now)
+        server = self.table.add_seen(incoming.peer, address, beacon.server_name, now)
+        if address == incoming.address:
+            server.beacon_at = now
+        server.follows = beacon.leader
+        server.role = beacon.role or server.role
+        server.set_time_without_leader(beacon.no_quorum_us, now)
+        self.table.update_lag(server, beacon.commit)
+        is_linked = self._endpoint.connected(incoming.peer)
+        if is_linked and not is_connected and self._has_moved(server, now):
+            self._endpoint.forget(incoming.peer)
+        if not self._endpoint.connected(incoming.peer):
+            self._endpoint.connect(incoming.peer, address, now)
+        return server
+
+    def _has_moved(self, server: Server, now: int) -> bool:
+        """Return whether a server seems to have moved: its old address is silent, and its beacons
+        come from a new address.
+        """
+        if now - self.lost_at < self._timing.client_ping_us:
+            return False
+        at = self._endpoint.address_of(server.node)
+        return at != server.source_address and not server.seen_since(self.lost_at)
+
+    def on_dissolved(self, message: ClusterDissolved, now: int) -> None:
+        """Leave a dissolved cluster. Call this only while there is no current server.
+
+        Nothing is lost, because only a cluster without client data can dissolve.
+        """
+        named = message.cluster_name == self._cluster_name
+        if not named or message.cluster_id != self._endpoint.cluster_id:
+            return
+        if message.cluster_id:
+            self.problems.other_history = None
+            self._endpoint.cluster_id = 0
+            self._forget_cluster(now)
+
+    def _all_servers_silent(self, now: int) -> bool:
+        since = now - self._timing.suspect_ceiling_us
+        if self.lost_at > since:
+            return False
+        return not any(server.seen_since(since) for server in self.table.all())
+
+    def _forget_cluster(self, now: int) -> None:
+        for server in self.table.all():
+            self._endpoint.forget(server.node)
+        self.table.clear()
+        self.lost_at = now
+        self._on_forgotten()
+
+    def exclude(self, server: Server, now: int) -> None:
+        """Ignore a server for a while, because it lacks changes that this client has seen."""
+        self.problems.other_history = server.address
+        if len(self.forked) >= self._limits.servers_max:
+            del self.forked[next(iter(self.forked))]
+        self.forked[server.node] = now
+
+    # --- Searches and pings -------------------------------------------------------------------
+
+    def hurry(self) -> None:
+        """Bring the next search forward to one ping interval after the last search."""
+        if self._searched_at is not None:
+            self.search_at = min(self.search_at, self._searched_at + self._timing.client_ping_us)
+
+    def search_soon(self, now: int) -> None:
+        self._search_backoff.failures = 0
+        self.search_at = now
+        if self._searched_at is not None:
+            self.search_at = max(now, self._searched_at + self._timing.client_ping_us // 2)
+
+    def slow_down(self, now: int) -> None:
+        """Search for servers less often, because the current server is working."""
+        self._search_backoff.failures = 0
+        quiet = self._timing.link_idle_us
+        self.search_at = now + quiet + self._random.randrange(quiet)
+
+    def back_off(self, now: int, *, has_calls: bool) -> None:
+        """Schedule the next search, after one that began without a usable server."""
+        pause = self._search_backoff.interval_us()
+        if has_calls:
+            pause = min(pause, self._timing.client_backoff_ceiling_us)
+        self.search_at = now + pause
+
+    def search(self, now: int, *, is_urgent: bool) -> None:
+        """Ask for a beacon at each address where a server may be."""
+        targets = self._targets()[: 4 * self._limits.servers_max]
+        for address in targets:
+            self._endpoint.send_to(address, self._seek, now)
+        if self.dialer.is_active:
+            self.dialer.on_search(targets, now, is_urgent=is_urgent)
+        self._searched_at = now
+        if is_urgent:
+            # Retry the servers that had a different history. Their data may have been restored in
+            # the meantime.
+            since = now - self._timing.beacon_us
+            self.forked = {node: at for node, at in self.forked.items() if at > since}
+
+    def ping(self, node: NodeId, now: int, *, is_urgent: bool) -> int | None:
+        """Ping a server. If the server is reported to have moved, also try its new address.
+
+        Return the ping's number, or None if there is no link to the server yet.
+        """
+        endpoint, server = self._endpoint, self.table.get(node)
+        connected = endpoint.connected(node)
+        if server is not None and self.dialer.is_active:
+            self.dialer.on_ping(server, now, is_urgent=is_urgent)
+        if server is not None and server.reported_address is not None:
+            asked = endpoint.address_of(node) if connected else server.address
+            if server.reported_address != asked and now >= server.seek_after:
+                server.seek_after = now + self._timing.client_ping_us // 2
+                endpoint.send_to(server.reported_address, self._seek, now)
+        if connected:
+            self._pings += 1
+            endpoint.send_now(node, encode(Ping(self._pings)), now)
+            return self._pings
+        if server is not None and server.address and not self.dialer.is_tcp(server.address):
+            endpoint.connect(node, server.address, now)
+        return None

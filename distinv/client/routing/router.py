@@ -1,0 +1,651 @@
+"""Server selection and failover for a client. `finder.py` supplies the servers.
+
+The client talks to one *current server*: the leader if it is known and reachable, or else any
+server that answers. The client leaves the current server as soon as it is down or silent, or
+another server turns out to be the leader. The next server must first prove that it is alive, so
+that calls do not waste their attempts on dead servers.
+
+On a shared log, every ready server reports itself as the leader. The client leaves a ready server
+only for a nearer one, or to balance the load (see `nearest.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Protocol
+
+from distinv.client.availability import ConnectionState, unreachable
+from distinv.client.retries import LeaderProbe, SilenceDetector
+from distinv.client.routing.finder import Finder
+from distinv.client.routing.nearest import Nearest
+from distinv.client.routing.servers import Server
+from distinv.config import Limits, Timing
+from distinv.entry import Ballot, NodeId
+from distinv.errors import DistinvError, NoQuorum
+from distinv.transport.api import Address
+from distinv.wire.endpoint import Endpoint, Incoming, LinkReset, Notice, PeerSeen
+from distinv.wire.messages import Beacon, ClusterDissolved, Pong, Servers
+
+LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})
+"""Failure reasons which mean that the server has no leader, or is not the leader."""
+
+
+class Requests(Protocol):
+    """The router's view of all pending calls."""
+
+    @property
+    def has_calls(self) -> bool:
+        """Whether any call is pending."""
+        ...
+
+    @property
+    def bound(self) -> bool:
+        """Whether the client has a session or has seen data, which ties it to this cluster."""
+        ...
+
+    def forget_cluster(self) -> None:
+        """Discard all state about the cluster, because the client is switching to another cluster.
+
+        A client switches only if it is not `bound`, or if its cluster has dissolved.
+        """
+        ...
+
+    def link_lost(self, server: NodeId) -> None:
+        """Resend the polls that were in flight to a server whose link was discarded."""
+        ...
+
+    def rewind(self, now: int, *, pause: bool = False) -> None:
+        """Resend all requests in flight, once any backoff has ended."""
+        ...
+
+    def silent(self, now: int) -> None:
+        """Resend all requests, because the current server did not answer. Unlike `rewind`, this
+        counts as a failed attempt.
+        """
+        ...
+
+    def resume(self) -> None:
+        """End any backoff, because there is a new leader or a new current server."""
+        ...
+
+    def end_all(self, now: int) -> None:
+        """Fail all pending calls, because no server accepts this client."""
+        ...
+
+
+class Router:
+    """Chooses the server that the client talks to."""
+
+    def __init__(
+        self,
+        *,
+        cluster_name: str,
+        endpoint: Endpoint,
+        timing: Timing,
+        limits: Limits,
+        random: Random,
+        targets: Callable[[], Sequence[Address]],
+        requests: Requests,
+        medium: str | None = None,
+        falls_back: bool = False,
+    ) -> None:
+        self._finder = Finder(
+            cluster_name=cluster_name,
+            endpoint=endpoint,
+            timing=timing,
+            limits=limits,
+            random=random,
+            targets=targets,
+            medium=medium,
+            falls_back=falls_back,
+            is_bound=lambda: requests.bound,
+            on_forgotten=self._forget_cluster,
+        )
+        self.table = self._finder.table
+        self.dialer = self._finder.dialer
+        self._problems = self._finder.problems
+        self.current: NodeId | None = None
+        self.leaderless = False
+        """Whether the current server has no leader, and so cannot process commands."""
+        self._endpoint = endpoint
+        self._timing = timing
+        self._random = random
+        self._requests = requests
+        self._avoid: NodeId | None = None
+        """The server that the client last left. The client picks it again only as a last resort."""
+        self._settle_at: int | None = None
+        """Time at which the client stops waiting for the leader, and picks the best server that has
+        answered.
+        """
+        self._leader_probe = LeaderProbe(timing.client_ping_us, timing.client_named_us)
+        self._silence = SilenceDetector(timing)
+        self._fell_silent: NodeId | None = None
+        """The server that the client last left, if the client left because of a timeout."""
+        self._unreachable: NodeId | None = None
+        """A reported leader that has not answered this client's pings."""
+        self._unreachable_since = 0
+        self._calls_since: int | None = None
+        self._nearest: Nearest | None = None
+        """Latency-based server selection, used only on a shared log."""
+        self._probes: list[Address] = []
+
+    @property
+    def ready(self) -> bool:
+        """Whether the client has chosen a server and is not about to switch to the leader."""
+        return self.current is not None and self._leader_probe.waits_until is None
+
+    def unavailable(self, reason: str) -> DistinvError:
+        """Return the error that explains why no server has accepted a call."""
+        if self._nearest is not None and self.current is not None and reason == "no_quorum":
+            return NoQuorum(
+                "The servers are reachable, but cannot use their shared log. See `distinv status`."
+            )
+        leader = self._unreachable_leader
+        if leader is not None and reason == "not_leader":
+            return self._problems.rejection_from(leader.address) or unreachable(
+                leader, self._current_server
+            )
+        return self._problems.unavailable(
+            reason, connected=self.current is not None, attempts=self.dialer.describe_attempts()
+        )
+
+    @property
+    def _is_served(self) -> bool:
+        return self.current is not None and not self.leaderless
+
+    @property
+    def _current_server(self) -> Server | None:
+        return None if self.current is None else self.table.get(self.current)
+
+    @property
+    def _is_leader_hidden(self) -> bool:
+        leader = None if self.table.leader is None else self.table.get(self.table.leader)
+        return leader is not None and leader.is_hidden
+
+    @property
+    def _unreachable_leader(self) -> Server | None:
+        """The leader, if this client cannot reach it. Otherwise None."""
+        leader = self.table.leader
+        return (
+            self.table.get(leader) if leader is not None and leader == self._unreachable else None
+        )
+
+    @property
+    def connection_state(self) -> ConnectionState:
+        table, current = self.table, self._current_server
+        named = None if self.leaderless or table.leader is None else table.get(table.leader)
+        return ConnectionState(
+            current, named, current is not None and current is named, self._nearest is not None
+        )
+
+    def cut_off(self, now: int) -> bool:
+        """Return whether the leader is up, but this client cannot reach it.
+
+        This is assumed once the leader has been unreachable for a full timeout while the current
+        server keeps following it, or sooner if the client has found no way to that server at all.
+        The current server must then forward requests to the leader.
+        """
+        leader = None if self._unreachable is None else self._unreachable_leader
+        if leader is None or leader.node == self.current or self.leaderless:
+            return False
+        return leader.is_hidden or now - self._unreachable_since >= self._silence.timeout_us
+
+    def probes(self) -> list[Address]:
+        """Return the addresses to probe. Report closed ports to `on_connection_refused`."""
+        asked, self._probes = self._probes, []
+        return asked
+
+    # --- Incoming messages and events ---------------------------------------------------------
+
+    def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
+        if not self._finder.admits(incoming, beacon, now, is_connected=self.current is not None):
+            return
+        if self.dialer.is_active:
+            self._displace_others(incoming.peer, incoming.address, now)
+        server = self._finder.record(incoming, beacon, now, is_connected=self.current is not None)
+        if self._nearest is None and beacon.role in ("relay", "waiting") and beacon.cluster_id:
+            self._nearest = Nearest(self._random, self._timing)
+        if beacon.leader:
+            self._learn_leader(beacon.leader, beacon.leader_address, beacon.ballot, now)
+        if incoming.fresh:
+            self.on_alive(server, now)
+
+    def _displace_others(self, node: NodeId, address: Address, now: int) -> None:
+        """Stop using a TCP address for other servers, because it now leads to `node`."""
+        for other in self.table.all() if self.dialer.is_tcp(address) else ():
+            linked_at = self._endpoint.address_of(other.node)
+            if other.node != node and address in (other.source_address, linked_at):
+                if other.node == self.current:
+                    self.leave(now, silent=False)
+                self._endpoint.forget(other.node)
+                other.source_address = None
+                self._requests.link_lost(other.node)
+
+    def on_dissolved(self, message: ClusterDissolved, now: int) -> None:
+        if self.current is None:
+            self._finder.on_dissolved(message, now)
+
+    def _forget_cluster(self) -> None:
+        self._nearest = None
+        self._avoid = None
+        self._requests.forget_cluster()
+
+    def on_other_history(self, server: Server, now: int) -> None:
+        """Stop using a server, because it lacks changes that this client has seen."""
+        self._finder.exclude(server, now)
+        if server.node == self.current:
+            self.leave(now, silent=False)
+        self.table.remove(server.node)
+
+    def on_own_history(self) -> None:
+        """Record that the current server's history includes everything this client has seen."""
+        self._problems.other_history = None
+
+    def on_alive(self, server: Server, now: int) -> None:
+        """Record a fresh message from a server, which proves that the server is alive."""
+        if server.node in self._finder.forked:
+            return
+        server.heard_at = self._finder.seen_at = now
+        if server.node == self._unreachable:
+            self._unreachable = None
+        if self.current is None:
+            self._problems.clear()
+            self._consider(server, now)
+        elif server.node == self.table.leader:
+            probe = self._leader_probe
+            if probe.waits_until is not None or probe.ping_at is not None:
+                self._attach(server, now, resume=probe.is_untried)
+
+    def on_pong(self, server: Server, message: Pong, now: int) -> None:
+        server.follows = message.leader
+        server.set_time_without_leader(message.no_quorum_us, now)
+        if self._nearest is not None:
+            self._nearest.on_pong(server, message.number, now)
+        if server.node == self.current:
+            if message.leader == 0:
+                self._become_leaderless(now)
+                return
+            # Keep any backoff, since the server may reject the same requests again.
+            self.on_serving(now)
+        if message.leader == 0 or not (
+            server.node == self.current or self.current is None or self.leaderless
+        ):
+            return
+        self._learn_leader(message.leader, message.leader_address, None, now)
+        if self.leaderless and self.ready and message.leader != self.current:
+            self._attach(server, now)  # This server has a leader, unlike the current server.
+
+    def on_servers(self, server: Server, message: Servers, now: int) -> None:
+        if not message.leader:
+            self._on_leaderless_list(server, message, now)
+            return
+        if message.ballot < self.table.ballot:
+            return
+        if self._has_better_list(server, message):
+            self.table.replace(message.servers, (server.node, self.current), now)
+        server.follows = message.leader
+        self._learn_leader(message.leader, None, message.ballot, now)
+        if server.node == self.current:
+            self.on_serving(now)
+            self._requests.resume()
+        if self._nearest is not None:
+            self._nearest.begin(now)  # A server has joined, left or become ready again.
+
+    def _has_better_list(self, server: Server, message: Servers) -> bool:
+        """Return whether the sender's server list should replace the client's list.
+
+        Comparing ballots is not enough, because a disconnected follower can have the current ballot
+        but an outdated list.
+        """
+        heads = server.node in (self.current, None if self._nearest else message.leader)
+        return heads or not self._is_served or message.ballot > self.table.ballot
+
+    def _on_leaderless_list(self, server: Server, message: Servers, now: int) -> None:
+        """Handle a server list from a server that has lost its leader.
+
+        Mark the sender as having no leader. Adopt the list only if the sender is the current server
+        and its ballot is up to date.
+        """
+        server.follows = 0
+        if server.node != self.current:
+            return
+        if message.ballot >= self.table.ballot:
+            self.table.replace(message.servers, (server.node, self.current), now)
+        self._become_leaderless(now)
+
+    def on_not_appended(
+        self, server: Server, reason: str, leader: int, address: Address | None, now: int
+    ) -> None:
+        """Handle a request that the current server could not accept, following any leader hint."""
+        if server.node != self.current or reason not in LEADERLESS:
+            return
+        if not leader or leader == server.node:
+            self._become_leaderless(now)
+            return
+        if not self._learn_leader(leader, address, None, now) and reason == "not_leader":
+            self.move_to_leader(now)
+        if (
+            reason == "not_leader"
+            and self.current == server.node
+            and self._leader_probe.ping_at is None
+        ):
+            self._leader_probe.schedule_next_ping(now)
+
+    def on_serving(self, now: int) -> None:
+        """Record that the current server is processing requests, and therefore has a leader."""
+        if self.leaderless:
+            self.leaderless = False
+            self._finder.slow_down(now)
+
+    def on_link_reset(self, event: LinkReset, now: int) -> None:
+        self._requests.link_lost(event.peer)
+        if event.peer == self.current:
+            self._requests.rewind(now, pause=True)
+
+    def on_peer_seen(self, event: PeerSeen, now: int) -> None:
+        self._displace_others(event.peer, event.address, now)
+        server = self.table.get(event.peer)
+        if server is not None:
+            server.source_address = event.address
+            if self.dialer.is_active:
+                self.dialer.on_located(server, event.address, now)
+            self.on_alive(server, now)
+            if self.leaderless:
+                self.ping(server.node, now)  # This server may have a leader.
+
+    def on_notice(self, event: Notice, now: int) -> None:
+        """Record that a server rejected this client.
+
+        Once the cluster's own servers are known, rejections from other addresses are ignored.
+        """
+        if self.table.at(event.address) or not self.table.all():
+            self._problems.note(event, now)
+
+    def on_connection_refused(self, address: Address, now: int) -> None:
+        """Leave the current server if its address has refused the connection."""
+        current = self._current_server
+        if current is not None and address == self._address_of(current):
+            self.leave(now, silent=False)
+
+    # --- Choosing a server --------------------------------------------------------------------
+
+    def _consider(self, server: Server, now: int) -> None:
+        """Switch to `server` if it is the best choice. Otherwise, wait briefly for a better server.
+
+        This is called only when the client is not using any server.
+        """
+        leader = self.table.leader if self.table.leader != self._avoid else None
+        good = server.node != self._avoid and server.follows != 0
+        if server.node == leader or (leader is None and good) or len(self.table) == 1:
+            self._attach(server, now)
+        elif self._settle_at is None:
+            self._settle_at = now + self._timing.client_ping_us
+
+    def _attach(self, server: Server, now: int, *, resume: bool = True) -> None:
+        """Switch to `server`. If `resume` is true, resend requests without waiting for the
+        backoff.
+        """
+        if self.current is not None and self.current != server.node:
+            self._endpoint.reset(self.current, now)
+        self.current = server.node
+        if self._nearest is not None:
+            self.table.leader = server.node
+        if server.node == self._fell_silent:
+            self._silence.was_busy()
+        if server.node == self.table.leader:
+            self._leader_probe.is_untried = False
+        self._avoid = None
+        self._settle_at = None
+        self._leader_probe.stop()
+        self.leaderless = False
+        self._silence.end()
+        self._finder.slow_down(now)
+        if server.follows == 0:
+            self._become_leaderless(now)
+        self._requests.rewind(now)
+        if resume:
+            self._requests.resume()
+
+    def leave(self, now: int, *, silent: bool) -> None:
+        """Abandon the current server and search for another.
+
+        If `silent` is true, the requests in flight count as failed attempts.
+        """
+        if self.current is None:
+            return
+        self._endpoint.reset(self.current, now)
+        self._fell_silent = self.current if silent else None
+        if silent and self.current == self.table.leader:
+            self._mark_unreachable(self.current, now)
+        if self._nearest is not None:
+            self._nearest.begin(now, avoid=self.current)
+        self._avoid = self.current
+        self.current = None
+        self._finder.lost_at = now
+        self._leader_probe.stop()
+        self.leaderless = False
+        self._silence.end()
+        self._search_soon(now)
+        if silent:
+            self._requests.silent(now)
+        else:
+            self._requests.rewind(now)
+
+    def _learn_leader(
+        self, leader: int, address: Address | None, ballot: Ballot | None, now: int
+    ) -> bool:
+        """Process a leader hint, and return whether it changed the known leader."""
+        node = NodeId(leader)
+        if self._nearest is not None and self.current not in (None, node) and not self.leaderless:
+            return False
+        if address is not None:
+            self.table.add_reported(node, address)
+        previous = self.table.leader
+        if not self.table.learn_leader(node, ballot):
+            return False
+        is_new = self._leader_probe.on_hint(now, certain=ballot is not None)
+        if is_new:
+            self._requests.resume()
+        if self.current is None:
+            self._leader_probe.schedule_ping(now)
+        elif self.current != node:
+            self.move_to_leader(now, is_new=is_new, resend=previous is not None)
+        elif previous is not None:
+            self.on_serving(now)
+            self._requests.rewind(now)
+        return True
+
+    def move_to_leader(self, now: int, *, is_new: bool = False, resend: bool = False) -> None:
+        """Ping the leader, and switch to it when it answers.
+
+        Args:
+            now: The current time.
+            is_new: Whether to restart the timeout.
+            resend: Whether to resend pending requests to the current server if the ping times out.
+        """
+        leader = self.table.leader
+        waits = self._leader_probe.waits_until is not None
+        if leader is None or leader == self.current or (waits and not is_new):
+            return
+        self._leader_probe.wait(now, resend=resend)
+        if self._is_leader_hidden:
+            self._stop_waiting_for_leader(now)
+        self._leader_probe.schedule_ping(now)
+
+    def _ping_leader(self, now: int) -> None:
+        leader = self.table.leader
+        if (
+            leader is None
+            or leader == self.current
+            or self.current is None
+            or not self._requests.has_calls
+        ):
+            self._leader_probe.ping_at = None
+            return
+        if self.cut_off(now):
+            self._leader_probe.ping_at = now + self._timing.client_backoff_ceiling_us
+        else:
+            self._leader_probe.schedule_next_ping(now)
+        self.ping(leader, now)
+
+    def _find_nearest(self, nearest: Nearest, now: int) -> None:
+        if nearest.due_at is None or now < nearest.due_at:
+            return
+        if nearest.pings_again(now):
+            for server in self.table.all():
+                self.ping(server.node, now)
+        elif (best := nearest.choose(self.table.all())) and best.node != self.current:
+            self._attach(best, now)
+
+    def _become_leaderless(self, now: int) -> None:
+        if not self.leaderless:
+            self.leaderless = True
+            self._search_soon(now)
+
+    # --- Searching for servers ----------------------------------------------------------------
+
+    def wake(self, now: int) -> None:
+        """Search for servers now, because a call was submitted. Searches are rate-limited."""
+        if self._unreachable is not None and self._leader_probe.ping_at is None:
+            self._leader_probe.ping_at = now  # The leader may be reachable by now.
+        if self.current is None:
+            self._finder.hurry()
+
+    def _search_soon(self, now: int) -> None:
+        self._finder.search_soon(now)
+        self._settle_at = None
+
+    def _search(self, now: int) -> None:
+        self._finder.search(now, is_urgent=not self._is_served)
+        if self._is_served:
+            self._finder.slow_down(now)
+            if self._nearest is not None:
+                self._nearest.begin(now)
+            return
+        for server in self.table.all():
+            self.ping(server.node, now)
+        self._finder.back_off(now, has_calls=self._requests.has_calls)
+
+    def ping(self, node: NodeId, now: int) -> None:
+        number = self._finder.ping(node, now, is_urgent=not self._is_served)
+        if number is not None and self._nearest is not None:
+            self._nearest.on_ping(number, now)
+
+    # --- Failure detection --------------------------------------------------------------------
+
+    def update(self, now: int, *, awaiting_reply: bool, has_calls: bool) -> None:
+        """Update the timers at the end of a turn.
+
+        `awaiting_reply` is true if a response from the current server is pending. `has_calls` is
+        true if any call is pending.
+        """
+        if self._leader_probe.first_ping_at is not None and self._leader_probe.take_due_ping(now):
+            leader = self.table.leader
+            if leader is not None and leader != self.current:
+                self.ping(leader, now)
+        silence = self._silence
+        if self.current is not None and (awaiting_reply or self.leaderless):
+            if silence.pending_since is None:
+                silence.start(now)
+        elif silence.pending_since is not None:
+            silence.answered()
+        if not has_calls:
+            self._calls_since = None
+        elif self._calls_since is None:
+            self._calls_since = now
+
+    def on_paused(self, now: int) -> None:
+        """Restart the silence timer, because this process was paused."""
+        self._silence.on_paused(now)
+
+    def _quiet_since(self) -> int | None:
+        """Return when the current server fell silent, or None if no response is pending."""
+        pending_since = self._silence.pending_since
+        if pending_since is None or self.current is None:
+            return None
+        current = self.table.get(self.current)
+        if current is None or current.heard_at is None or current.heard_at < pending_since:
+            return pending_since
+        return current.heard_at
+
+    def _check_silence(self, now: int) -> None:
+        quiet_since = self._quiet_since()
+        if quiet_since is None or self.current is None:
+            return
+        if self._silence.probes(quiet_since, now):
+            current = self.table.get(self.current)
+            if current is not None and (address := self._address_of(current)) is not None:
+                self._probes.append(address)
+        if self._silence.has_timed_out(quiet_since, now):
+            self.leave(now, silent=True)
+        elif self._silence.should_ping(quiet_since, now):
+            self.ping(self.current, now)
+
+    def _mark_unreachable(self, leader: NodeId | None, now: int) -> None:
+        if leader is not None and leader != self._unreachable:
+            self._unreachable, self._unreachable_since = leader, now
+
+    def _address_of(self, current: Server) -> Address | None:
+        return self._endpoint.address_of(current.node) or current.address
+
+    # --- Timers -------------------------------------------------------------------------------
+
+    def on_deadline(self, now: int) -> None:
+        self._check_silence(now)
+        if self.dialer.due_at is not None and now >= self.dialer.due_at:
+            self.dialer.on_deadline(now)
+        if self._is_leader_hidden:
+            self._stop_waiting_for_leader(now)
+        if self._leader_probe.has_timed_out(now):
+            self._mark_unreachable(self.table.leader, now)
+            if self._leader_probe.resend:
+                self._requests.rewind(now)
+        if self._leader_probe.ping_at is not None and now >= self._leader_probe.ping_at:
+            self._ping_leader(now)
+        if self._settle_at is not None and now >= self._settle_at:
+            self._settle_at = None
+            best = self.table.best_alive(self._finder.lost_at, self._avoid)
+            if self.current is None and best is not None:
+                self._attach(best, now)
+        if self._nearest is not None:
+            self._find_nearest(self._nearest, now)
+        if now >= self._finder.search_at:
+            self._search(now)
+        denied_at = self._denied_at()
+        if denied_at is not None and now >= denied_at:
+            self._requests.end_all(now)
+
+    def _stop_waiting_for_leader(self, now: int) -> None:
+        self._mark_unreachable(self.table.leader, now)
+        if self._settle_at is not None:
+            self._settle_at = now
+        if self._leader_probe.waits_until is not None:
+            self._leader_probe.waits_until = now
+
+    def _denied_at(self) -> int | None:
+        since = self._problems.denied_since
+        if self.current is not None or since is None or self._calls_since is None:
+            return None
+        return max(since, self._calls_since, self._finder.lost_at) + self._timing.client_denied_us
+
+    def deadline(self) -> int:
+        """Return the time at which to call `on_deadline`.
+
+        The result is never None, because a search for servers is always scheduled.
+        """
+        first = self._finder.search_at
+        for time in (
+            self._leader_probe.waits_until,
+            self._leader_probe.ping_at,
+            self._leader_probe.first_ping_at,
+            self._settle_at,
+            self.dialer.due_at,
+            None if self._nearest is None else self._nearest.due_at,
+            self._denied_at() if self.current is None else None,
+        ):
+            if time is not None and time < first:
+                first = time
+        if self._silence.pending_since is not None and (since := self._quiet_since()) is not None:
+            first = min(first, self._silence.due_at(since))
+        return first

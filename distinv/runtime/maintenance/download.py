@@ -1,0 +1,259 @@
+"""Back up a running cluster over the network, by fetching a snapshot as a new server would.
+
+A read barrier first yields a log index that covers every acknowledged command. Any server's
+snapshot at or beyond that index is a complete backup, so the download can move to another server
+whenever one fails.
+"""
+
+from __future__ import annotations
+
+import errno
+import shutil
+from collections import Counter, deque
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import anyio
+import anyio.to_thread
+from attrs import evolve
+
+from distinv._util.clock import monotonic_us
+from distinv._util.eventloop import Alarm
+from distinv._util.progress import report
+from distinv._util.scratch import scratch_dir
+from distinv.api.backend import backend_of
+from distinv.client.client import InventoryClient
+from distinv.config import SECOND
+from distinv.entry import NodeId, SnapshotHead
+from distinv.errors import (
+    ConfigError,
+    InvalidRequest,
+    OutcomeUnknown,
+    StorageError,
+    TimedOut,
+    Unavailable,
+    VersionMismatch,
+)
+from distinv.inventory.database.file import start_writeback, sync_file
+from distinv.inventory.database.file_checksum import write_checksum
+from distinv.inventory.database.snapshot import verify_snapshot
+from distinv.runtime.maintenance.backup import check_target, publish
+from distinv.runtime.maintenance.restore import (
+    BackupInfo,
+    first_problem,
+    read_with,
+    reporting_os_errors,
+    summarize,
+)
+from distinv.server.store.snapshot_fetch import SnapshotFetch
+from distinv.server.store.snapshot_window import PIECES_PER_CHUNK, WINDOW_CHUNKS
+from distinv.wire.messages import SnapshotPart, StatusReply
+from distinv.wire.versions import Since
+
+_TRIES = 3
+"""Maximum number of attempts with a server that falls silent and then comes back."""
+_SILENT = "stopped answering"
+_TOO_OLD = "runs a release that cannot send backups"
+_LOCALLY = "or run `distinv backup FILE --data DIR` on a server's machine"
+
+
+async def download_backup(
+    client: InventoryClient, path: Path, *, timeout: float | None = None
+) -> BackupInfo:
+    """Back up the client's cluster to the new file `path`. This needs the right `operate`.
+
+    The backup contains every command that was acknowledged before the call, and is checked before
+    it gets its name. A follower sends it if possible. If the sender fails, the download starts
+    again from another server.
+
+    Args:
+        client: An open client. It can run one download at a time, alongside other calls.
+        path: The file to create.
+        timeout: Seconds to wait for a response, not for the whole download. The default is the
+            client's timeout.
+
+    Raises:
+        ConfigError: `path` exists, or its directory does not.
+        PermissionDenied: The client's credential lacks the right.
+        StorageError: The file cannot be written, or no server can provide an intact copy.
+        Unavailable: The cluster has no quorum, or its servers stopped answering.
+        VersionMismatch: The servers are too old.
+    """
+    with reporting_os_errors(path):
+        parent = check_target(path)
+        with scratch_dir(parent) as folder:
+            download = _Download(client, _Sink(folder / "backup", path), timeout)
+            with download.listening():
+                info = await download.run()
+            publish(info.path, path)
+    return evolve(info, path=path)
+
+
+class _SenderFailed(Exception):
+    """A server cannot provide the backup. The message continues a sentence about that server."""
+
+
+class _Sink:
+    """The file that receives the chunks. Its methods raise OSError."""
+
+    def __init__(self, path: Path, target: Path) -> None:
+        self.path = path
+        self._target = target
+        self._head: SnapshotHead | None = None
+
+    def resume(self) -> tuple[SnapshotHead, int] | None:
+        return None if self._head is None else (self._head, self.path.stat().st_size)
+
+    def begin(self, head: SnapshotHead) -> None:
+        self.path.write_bytes(b"")
+        self._head = head
+        free = shutil.disk_usage(self.path).free
+        if free < head.size_bytes:
+            reason = f"the backup needs {head.size_bytes / 1e6:,.1f} MB, {free / 1e6:,.1f} are free"
+            raise OSError(errno.ENOSPC, reason, str(self._target))
+
+    def write(self, offset: int, data: bytes) -> None:
+        assert self._head is not None
+        with self.path.open("ab") as file:
+            file.write(data)
+            file.flush()
+            start_writeback(file.fileno(), offset, len(data))
+        report("downloading", offset + len(data), self._head.size_bytes)
+
+    def discard(self) -> None:
+        self._head = None
+
+
+class _Download:
+    def __init__(self, client: InventoryClient, sink: _Sink, timeout: float | None) -> None:
+        self._client = client
+        self._backend = backend_of(client)
+        self._driver = self._backend.require_driver()
+        self._channel = self._driver.session.snapshots
+        self._sink = sink
+        self._timeout = timeout
+        self._parts: deque[tuple[NodeId, SnapshotPart, int]] = deque(
+            maxlen=WINDOW_CHUNKS * PIECES_PER_CHUNK
+        )
+        self._alarm = Alarm()
+        self._tries: Counter[int] = Counter()
+        self._problems: dict[str, str] = {}
+        """The last failure of each server, by name."""
+
+    @contextmanager
+    def listening(self) -> Iterator[None]:
+        def on_part(source: NodeId, part: SnapshotPart, now: int) -> None:
+            self._parts.append((source, part, now))
+            self._alarm.ring()
+
+        with closing(self._alarm):
+            if self._channel.listener is not None:
+                raise ConfigError("this client is already downloading a backup; wait for it")
+            self._channel.listener = on_part
+            try:
+                yield
+            finally:
+                self._channel.listener = None
+
+    async def run(self) -> BackupInfo:
+        report("contacting the cluster")
+        index = await self._barrier()
+        while True:
+            server = await self._choose(index)
+            try:
+                head = await self._fetch(server, index)
+                return await anyio.to_thread.run_sync(self._check, head, abandon_on_cancel=True)
+            except _SenderFailed as failure:
+                self._problems[server.name] = str(failure)
+                self._tries[server.node] += 1 if str(failure) == _SILENT else _TRIES
+
+    async def _barrier(self) -> int:
+        """Return a log index that covers every acknowledged command."""
+        session, deadline = self._driver.session, self._backend.deadline(self._timeout)
+        try:
+            ended = await self._driver.call(
+                lambda now: session.admin_request("backup", 0, now, deadline)
+            )
+        except InvalidRequest:
+            raise VersionMismatch(
+                f"A server {_TOO_OLD}. Upgrade all servers, {_LOCALLY}."
+            ) from None
+        except OutcomeUnknown:
+            raise TimedOut(
+                f"The cluster did not confirm its latest state in time. Try again, {_LOCALLY}."
+            ) from None
+        return int.from_bytes(ended.value or b"")
+
+    async def _choose(self, index: int) -> StatusReply:
+        """Return a server that has applied entry `index`, preferably one that is not the leader."""
+        deadline = self._backend.deadline(self._timeout)
+        while True:
+            # Followers learn of the commit from the next heartbeat.
+            await anyio.sleep(self._channel.timing.retry_us / SECOND)
+            replies = await self._client.status(digest=False, timeout=self._timeout)
+            current = self._driver.session.current_server
+            forks = {fork.node for each in replies if each.node == current for fork in each.forks}
+            left = [
+                each
+                for each in replies
+                if each.node not in forks and self._tries[each.node] < _TRIES
+            ]
+            if ready := [each for each in left if each.applied >= index]:
+                return min(ready, key=lambda each: (self._tries[each.node], each.role == "leader"))
+            if not left or monotonic_us() >= deadline:
+                raise self._failure(left)
+
+    def _failure(self, behind: list[StatusReply]) -> Exception:
+        problems = {each.name: "has not caught up" for each in behind} | self._problems
+        causes = "; ".join(f"{name} {problem}" for name, problem in sorted(problems.items()))
+        if self._problems.keys() <= {name for name in problems if problems[name] == _SILENT}:
+            return Unavailable(f"No server could send a backup: {causes}. Try again, {_LOCALLY}.")
+        return StorageError(f"no server could send a backup: {causes}")
+
+    async def _fetch(self, server: StatusReply, index: int) -> SnapshotHead:
+        """Receive a snapshot that includes entry `index`. Raises _SenderFailed."""
+        channel, node = self._channel, NodeId(server.node)
+        if channel.endpoint.protocol_of(node) in range(1, Since.PIPELINING):
+            raise _SenderFailed(_TOO_OLD)
+        report(f"waiting for {server.name} to copy its store")
+        fetch = SnapshotFetch(self._sink, channel.timing, channel.limits, lambda _: True)
+        fetch.want(node, index - 1, monotonic_us())
+        self._parts.clear()
+        silent_at = self._backend.deadline(self._timeout)
+        while True:
+            while self._parts:
+                source, part, received_at = self._parts.popleft()
+                if source == node:
+                    silent_at = self._backend.deadline(self._timeout)
+                if problem := fetch.on_part(source, part, received_at):
+                    raise _SenderFailed(problem)
+            if fetch.complete is not None:
+                return fetch.complete
+            now = monotonic_us()
+            while (request := fetch.on_deadline(0, now)) is not None:
+                channel.pull(*request, now)
+                self._backend.require_driver().wake()
+            if (due := fetch.deadline()) is None or now >= silent_at:
+                raise _SenderFailed(_SILENT)
+            self._alarm.set((min(due, silent_at) - now) / SECOND)
+            await self._alarm.wait()
+
+    def _check(self, head: SnapshotHead) -> BackupInfo:
+        """Check the file as `restore` will, add its checksum and sync it. Raises _SenderFailed."""
+        path = self._sink.path
+        report("checking the file")
+        try:
+            verify_snapshot(path, head)
+            problem = read_with(path, first_problem)
+        except StorageError as error:
+            if isinstance(error.__cause__, OSError):
+                raise
+            problem = str(error)
+        if problem is not None:
+            self._sink.discard()
+            raise _SenderFailed(f"sent an unusable copy ({problem})")
+        info = summarize(path)
+        write_checksum(path)
+        sync_file(path)
+        return info

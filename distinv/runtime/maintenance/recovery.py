@@ -1,0 +1,289 @@
+"""Recover a cluster from one server after a majority of the servers is permanently lost.
+
+The new data directory is built next to the old one, and two renames then swap them. The swap is not
+atomic, so the new directory is first synced and moved to a folder that outlives this process.
+An interrupted swap can be resumed, and the server does not start until it is finished.
+"""
+
+from __future__ import annotations
+
+import errno
+import shutil
+from contextlib import closing
+from enum import Enum, auto
+from pathlib import Path
+
+from attrs import evolve
+
+from distinv._util.progress import report, tracked
+from distinv._util.scratch import scratch_dir
+from distinv.config import Limits
+from distinv.entry import Ballot, Position
+from distinv.errors import ConfigError, CorruptLog, StorageError
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.file import sync_directory
+from distinv.runtime.keyring_file import KEYRING_FILE
+from distinv.runtime.maintenance.ownership import give, inherit_owner
+from distinv.runtime.maintenance.restore import (
+    BackupInfo,
+    check_not_outvoted,
+    create_data_dir,
+    keep_owner,
+    not_mounted,
+    outvoted_problem,
+    reporting_os_errors,
+    resolved,
+    store_in,
+    summarize,
+)
+from distinv.runtime.reconcile import reconcile
+from distinv.runtime.snapshots import HEAD_FILE, STORE_FILE, FileSnapshots
+from distinv.storage.api import StorageContext
+from distinv.storage.files import Files
+from distinv.storage.index import JournalState
+from distinv.storage.journal import journal_storage
+from distinv.storage.lock import LOCK_FILE, locked, locked_for_reading
+from distinv.storage.scan import scan
+from distinv.storage.segments import segment_numbers, segment_path
+
+_WHOLE = "whole"
+"""Name of the rebuilt data directory in the folder, which it enters fully written and synced."""
+_JOURNAL = "journal"
+_NEEDED = (STORE_FILE, f"{STORE_FILE}-wal", HEAD_FILE)
+"""Files that recovery needs besides the journal. Archives and outgoing snapshots are not needed."""
+
+
+class _Stage(Enum):
+    """Progress of an earlier recovery."""
+
+    NONE = auto()
+    EXCHANGING = auto()
+    """The old directory has been moved away, but the new directory is not in its place yet."""
+    EXCHANGED = auto()
+    """The swap is done, and only cleanup remains."""
+
+
+def _old_dir(data_dir: Path) -> Path:
+    return data_dir.with_name(data_dir.name + ".before-recovery")
+
+
+def _folder(data_dir: Path) -> Path:
+    return data_dir.with_name(f".{data_dir.name}.recovering")
+
+
+def _stage(data_dir: Path) -> _Stage:
+    folder = _folder(data_dir)
+    if not _old_dir(data_dir).is_dir() or not folder.is_dir():
+        return _Stage.NONE
+    if (folder / _WHOLE).is_dir():
+        return _Stage.EXCHANGING
+    return _Stage.EXCHANGED if data_dir.is_dir() and not any(folder.iterdir()) else _Stage.NONE
+
+
+def check_not_interrupted(data_dir: Path) -> None:
+    """Raise ConfigError if a recovery is unfinished.
+
+    The data directory is not in place yet, so a server that started now would have no data.
+    """
+    data_dir = resolved(data_dir)
+    try:
+        stage = _stage(data_dir)
+    except OSError:
+        return  # Opening the directory will report the error.
+    if stage is _Stage.EXCHANGING:
+        raise ConfigError(
+            f"a recovery of {data_dir} was interrupted or is still running; run `distinv recover "
+            f"--data {data_dir}` again to finish it, then start the server"
+        )
+
+
+def recover(data_dir: Path) -> BackupInfo:
+    """Make a stopped server the first server of a new cluster, keeping all of its data.
+
+    Even entries that may be uncommitted are kept, because the old leader may have acknowledged them
+    to clients. Entries that never reached this server are lost. The old directory is kept as
+    `….before-recovery`. Calling this again resumes an interrupted recovery. Raises StorageError or
+    ConfigError.
+    """
+    with reporting_os_errors(data_dir):
+        data_dir = not_mounted(resolved(data_dir))
+        old_dir, folder, stage = _old_dir(data_dir), _folder(data_dir), _stage(data_dir)
+        if stage is _Stage.NONE:
+            if old_dir.exists():
+                raise ConfigError(
+                    f"{old_dir} already exists, so {data_dir} has been recovered before. To "
+                    f"recover it again, move {old_dir} elsewhere first"
+                )
+            check_not_outvoted(store_in(data_dir))
+            # Hold the lock to the end, to keep out a server that has already passed its startup
+            # check.
+            with locked(data_dir):
+                inherit_owner(data_dir)  # The lock file may have just been created.
+                _prepare(data_dir, folder)
+                _move_old_dir(data_dir)
+                _put_in_place(data_dir)
+        elif stage is _Stage.EXCHANGING:
+            with locked(old_dir):
+                _put_in_place(data_dir)
+        folder.rmdir()
+    return summarize(data_dir / STORE_FILE)
+
+
+def _move_old_dir(data_dir: Path) -> None:
+    old_dir = _old_dir(data_dir)
+    try:
+        data_dir.rename(old_dir)
+    except OSError as error:
+        if not old_dir.exists():
+            shutil.rmtree(_folder(data_dir), ignore_errors=True)
+        if error.errno == errno.EBUSY:  # This happens with a bind mount.
+            raise ConfigError(
+                f"{data_dir} cannot be renamed ({error.strerror}), probably because it is a "
+                "mount point; use a subdirectory as the data directory, and copy any existing "
+                "server files there first"
+            ) from error
+        raise
+    sync_directory(data_dir.parent)
+
+
+def _put_in_place(data_dir: Path) -> None:
+    _remove_stray_dir(data_dir)
+    (_folder(data_dir) / _WHOLE).rename(data_dir)
+    sync_directory(data_dir.parent)
+
+
+def _remove_stray_dir(data_dir: Path) -> None:
+    """Remove a stray `data_dir` that was created during the recovery.
+
+    The directory may contain only a lock file. Any other file means that a server was started there
+    too early, and raises ConfigError.
+    """
+    if not data_dir.exists():
+        return
+    if {path.name for path in data_dir.iterdir()} <= {LOCK_FILE}:
+        with locked(data_dir):
+            (data_dir / LOCK_FILE).unlink()
+            data_dir.rmdir()
+        return
+    raise ConfigError(
+        f"a server was started on {data_dir} before the recovery had finished, so that server "
+        f"has none of the old data. Stop the server, move {data_dir} elsewhere, and run the "
+        f"command again. Do not touch {_folder(data_dir)}, which holds the recovered data"
+    )
+
+
+def inspect(data_dir: Path) -> BackupInfo:
+    """Summarize a stopped server's data. Raises StorageError or ConfigError.
+
+    In the result, `seq` is the store's last seq and `position` is the end of the log.
+    """
+    with reporting_os_errors(data_dir):
+        data_dir = resolved(data_dir)
+        if _stage(data_dir) is _Stage.EXCHANGING:
+            return summarize(_folder(data_dir) / _WHOLE / STORE_FILE)
+        check_not_outvoted(data_dir / STORE_FILE)
+        seen = summarize(store_in(data_dir))
+        with locked_for_reading(data_dir):
+            log = _log_of(data_dir)
+            if log.node is None and seen.position.index:
+                raise StorageError(
+                    f"{data_dir} has a store, but its journal is empty. {_advice(data_dir)}"
+                )
+    name = log.cluster_name or seen.cluster_name
+    return evolve(seen, cluster_name=name, position=max(log.last, seen.position, key=_sort_key))
+
+
+def _log_of(data_dir: Path) -> JournalState:
+    """Read the journal without modifying it. Raises StorageError."""
+    if not (data_dir / _JOURNAL).is_dir():
+        raise StorageError(f"{data_dir} has a store but no journal. {_advice(data_dir)}")
+    try:
+        return scan(Files(), data_dir / _JOURNAL).state
+    except CorruptLog as error:
+        raise CorruptLog(f"{error} {_advice(data_dir)}") from error
+
+
+def _advice(data_dir: Path) -> str:
+    return (
+        f"As a last resort, save the store with `distinv backup FILE --data {data_dir}` and "
+        "restore it into another directory with `distinv restore FILE --data ANOTHER`. The "
+        "latest commands, which were only in the journal, will be lost"
+    )
+
+
+def _sort_key(position: Position) -> tuple[Ballot, int]:
+    return position.ballot, position.index
+
+
+# --- the new directory --------------------------------------------------------------------------
+
+
+def _prepare(data_dir: Path, folder: Path) -> None:
+    """Build the complete new data directory in `folder`, and sync it."""
+    _log_of(data_dir)
+    if problem := outvoted_problem(data_dir / STORE_FILE):
+        raise StorageError(f"{problem}; recover from another server's directory")
+    if folder.exists():
+        # The folder is left over from an interrupted attempt. The old directory is still in place.
+        shutil.rmtree(folder)
+    with scratch_dir(data_dir.parent) as scratch:
+        copy, staged = scratch / "copy", scratch / "staged"
+        made = staged / _WHOLE
+        staged.mkdir(0o700)
+        try:
+            _copy_needed(data_dir, copy)
+            _apply_everything(copy, data_dir)
+            create_data_dir(copy / STORE_FILE, made, data_dir.name)
+        except StorageError as error:
+            # Name the original directory, because the user does not know about the copy.
+            message = str(error).replace(str(copy), str(data_dir))
+            raise type(error)(message) from error.__cause__
+        shutil.rmtree(copy)
+        # Without the keyring, the server would accept a dropped key again.
+        if (data_dir / KEYRING_FILE).exists():
+            shutil.copy2(data_dir / KEYRING_FILE, made / KEYRING_FILE)
+        keep_owner(data_dir, made)
+        # The server's user must be able to detect an interrupted recovery.
+        give(staged, like=data_dir)
+        sync_directory(staged)
+        staged.rename(folder)
+    sync_directory(folder.parent)
+
+
+def copy_everything(data_dir: Path, folder: Path) -> Path:
+    """Create a store in `folder` with a stopped server's entire log applied."""
+    with reporting_os_errors(data_dir):
+        check_not_outvoted(store_in(data_dir))
+        with locked(data_dir):
+            inherit_owner(data_dir)
+            _log_of(data_dir)
+            _copy_needed(data_dir, folder)
+        _apply_everything(folder, data_dir)
+    return folder / STORE_FILE
+
+
+def _copy_needed(data_dir: Path, copy: Path) -> None:
+    old, new = data_dir / _JOURNAL, copy / _JOURNAL
+    new.mkdir(parents=True)
+    report("copying the data directory")
+    for number in segment_numbers(Files(), old):
+        shutil.copyfile(segment_path(old, number), segment_path(new, number))
+    for name in _NEEDED:
+        if (data_dir / name).exists():
+            shutil.copyfile(data_dir / name, copy / name)
+
+
+def _apply_everything(copy: Path, data_dir: Path) -> None:
+    """Apply all remaining journal entries to the store in `copy`, a copy of `data_dir`."""
+    with closing(journal_storage(StorageContext(copy))) as storage:
+        recovered = storage.recover()
+        with closing(StateMachine(str(copy / STORE_FILE))) as machine:
+            installed = FileSnapshots(copy, Limits()).installed()
+            try:
+                recovered, _ = reconcile(machine, recovered, installed, data_dir)
+            except StorageError as error:
+                raise StorageError(f"{error} {_advice(data_dir)}") from error
+            base = 0 if recovered.base is None else recovered.base.position.index
+            missing = recovered.entries[machine.position.index - base :]
+            for entry in tracked("applying the journal", missing, lambda: len(missing)):
+                machine.apply(entry)

@@ -1,0 +1,196 @@
+"""Salvage the only copy of a damaged store into a new file, and report what was lost."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sqlite3
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from attrs import evolve, frozen
+from msgspec.structs import replace
+
+from distinv._util.scratch import scratch_dir
+from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database import schema
+from distinv.inventory.database.contents import (
+    EMPTY_STATE,
+    Database,
+    StoreState,
+    read_state,
+    write_state,
+)
+from distinv.inventory.database.file import FileLock, sync_file
+from distinv.inventory.database.file_checksum import write_checksum
+from distinv.inventory.database.remains import HISTORY, copy_remains, remaining_state
+from distinv.inventory.database.replay import OPENING_TYPES, Replay, StoredReplay
+from distinv.inventory.protocol.outcomes import decode_recorded
+from distinv.inventory.state.horizon import Gap
+from distinv.runtime.maintenance.backlog import Backlog, read_backlog
+from distinv.runtime.maintenance.backup import check_target, publish
+from distinv.runtime.maintenance.rebuild import Rebuild
+from distinv.runtime.maintenance.restore import (
+    check_not_outvoted,
+    first_problem,
+    read_with,
+    reporting_os_errors,
+    store_in,
+    summarize,
+)
+from distinv.runtime.maintenance.rewind import write_totals
+from distinv.runtime.snapshots import STORE_FILE
+from distinv.storage.lock import locked_for_reading
+from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_OF_PROTOCOL
+
+
+@frozen
+class Salvaged:
+    """The report of a salvage."""
+
+    rebuilt: tuple[str, ...]
+    """The damaged tables that were rebuilt without loss."""
+    incomplete: tuple[str, ...] = ()
+    """The damaged tables whose rows may still be missing or outdated."""
+    lost: tuple[Gap, ...] = ()
+    recount: tuple[tuple[str, str, int], ...] = ()
+    """The levels that were taken off sale, as (sku, location, last known units on hand)."""
+    warning: str = ""
+    """Reason why acknowledged commands may be missing."""
+    cluster_name: str = ""
+    seq: int = 0
+
+
+def salvage(source: Path, target: Path) -> Salvaged:
+    """Write all that can be proved of a damaged store to the new file `target`.
+
+    Args:
+        source: A stopped server's data directory, the file of a closed `InventoryStore`, or a
+            backup. It is not changed.
+        target: The file to create, which can be restored or opened as an `InventoryStore`.
+
+    Raises:
+        ConfigError: `target` exists, or there is no store at `source`.
+        StorageError: The source is in use or too damaged, or the file cannot be written.
+    """
+    with reporting_os_errors(target), ExitStack() as stack:
+        if not source.exists():
+            raise ConfigError(f"{source} does not exist")
+        store = (source if source.is_file() else store_in(source)).resolve()
+        check_not_outvoted(store)
+        if target.resolve().is_relative_to(source.resolve()):
+            raise ConfigError(f"{source} must stay unchanged; choose a path outside it")
+        if source.is_dir():
+            stack.enter_context(locked_for_reading(source))
+        elif os.access(f"{store}.lock", os.W_OK):
+            stack.enter_context(closing(FileLock(str(store))))
+        folder = stack.enter_context(scratch_dir(check_target(target)))
+        copy, made = folder / "damaged", folder / "salvaged"
+        for suffix in ("", "-wal"):
+            if os.path.exists(f"{store}{suffix}"):
+                shutil.copyfile(f"{store}{suffix}", f"{copy}{suffix}")
+        try:
+            found = _salvage(source, copy, made)
+            if problem := read_with(made, first_problem):
+                raise StoreDamaged(problem)
+        # Rows without checksums can hold values of any type.
+        except (StoreDamaged, TypeError, ValueError) as error:
+            message = f"{source} cannot be salvaged: {error}. Keep it, and restore a backup"
+            raise StoreDamaged(message) from error
+        except sqlite3.Error as error:
+            raise StorageError(f"{target} cannot be written: {error}") from error
+        info = summarize(made)
+        write_checksum(made)
+        sync_file(made)
+        publish(made, target)
+    return evolve(found, cluster_name=info.cluster_name, seq=info.seq)
+
+
+def _salvage(source: Path, copy: Path, made: Path) -> Salvaged:
+    state = remaining_state(copy)
+    if state is not None and state.protocol > NEWEST_PROTOCOL:
+        raise StorageError(f"{source} was written by a later release; upgrade distinv")
+    if source.is_dir() and _from_journal(source, state or EMPTY_STATE, made):
+        return Salvaged(("everything, from the journal",))
+    if state is None or not state.index:
+        raise StoreDamaged("it is not a store, or has lost the state row that proves the others")
+    backlog = read_backlog(source, state) if source.is_dir() else Backlog()
+    if source.name == STORE_FILE and source.with_name("journal").is_dir():
+        backlog = Backlog(warning="commands that are only in the server's journal are omitted")
+    with closing(schema.open_database(str(made), durable=False)) as database, database:
+        database.execute("BEGIN")
+        database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
+        done = Rebuild(database, state, copy_remains(copy, state, database))
+        done.run()
+    if backlog.entries and not _apply_exactly(backlog, made, done):
+        raise StorageError(
+            f"the last {len(backlog.entries)} entries of the journal depend on lost data. To go "
+            f"on without them, salvage {source / STORE_FILE}, and check the latest orders by hand"
+        )
+    if not done.can_replay:
+        with closing(schema.open_second(str(made))) as database, database:
+            database.execute("BEGIN")
+            _restart_history(database)
+    return Salvaged(
+        tuple(sorted(done.damaged - done.incomplete - {*HISTORY})),
+        tuple(sorted(done.incomplete)),
+        tuple(done.gaps),
+        tuple(sorted((*key, units) for key, units in done.recount.items())),
+        backlog.warning,
+    )
+
+
+def _from_journal(data_dir: Path, state: StoreState, made: Path) -> bool:
+    """Build the store from the journal alone, if that is complete and leads to `state`."""
+    journal = read_backlog(data_dir, EMPTY_STATE)
+    if journal.warning or len(journal.entries) < max(1, state.index):
+        return False
+    if state.index:
+        Backlog(journal.entries[: state.index]).apply_to(made)
+        # A command that the server rejected because of the damage would succeed now.
+        if read_with(made, read_state).digest_sum != state.digest_sum:
+            made.unlink()
+            return False
+    journal.apply_to(made)
+    return True
+
+
+def _apply_exactly(backlog: Backlog, made: Path, done: Rebuild) -> bool:
+    """Apply the journal's last entries. Return False if a loss may have changed an outcome."""
+    is_exact = not (done.recount or done.incomplete - {"sessions", "expiries"})
+    is_exact = is_exact and all(gap.keys_kept for gap in done.gaps)
+    with closing(StateMachine(str(made))) as machine:
+        for entry in backlog.entries:
+            for each in machine.apply(entry):
+                code = getattr(decode_recorded(each.result), "code", "") if each.result else ""
+                if (
+                    (each.number and not is_exact)
+                    or (each.kind in ("expired", "gap") and "sessions" in done.incomplete)
+                    or (done.gaps and code not in ("", InsufficientStock.code))
+                ):
+                    return False
+    return True
+
+
+def _restart_history(database: Database) -> None:
+    """Make the current state the opening balances, at a seq of its own; see `horizon.Salvage`."""
+    write_state(database, replace(database.state, protocol=NEWEST_PROTOCOL))
+    database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[NEWEST_PROTOCOL]}")
+    state = schema.follow_protocol(database)
+    if not state.has_opening:
+        schema.add_opening(database)
+    database.opening.delete(())
+    stock, opening = Replay.of_tables(database), StoredReplay(database, state.horizon)
+    for name in OPENING_TYPES:
+        getattr(opening, name).update(getattr(stock, name))
+    opening.write()
+    old = state.salvage
+    point = replace(
+        old,
+        seq=max([state.seq, *[each.seq for each in state.skips]]) + 1,
+        time_us=state.time_us,
+        last_reservation=max([old.last_reservation, *database.reservations.last_key()]),
+        last_count=max([old.last_count, *database.counts.last_key()]),
+    )
+    write_totals(database, replace(state, seq=point.seq, salvage=point, repeated_commits=None))

@@ -1,0 +1,170 @@
+"""Verify a store against its own ledger. The server may be running or stopped."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import aclosing
+from itertools import islice
+from pathlib import Path
+
+from attrs import evolve, frozen
+
+from distinv._util.progress import report
+from distinv._util.scratch import remove_abandoned, scratch_dir
+from distinv.entry import EntryKind, decode_voters
+from distinv.errors import ConfigError, StorageError, StoreDamaged
+from distinv.inventory.database.check import problems
+from distinv.inventory.database.contents import Database, read_state
+from distinv.inventory.database.read_only import read_store
+from distinv.inventory.database.schema import NewerSchema, check_copy
+from distinv.inventory.database.snapshot import copy_store
+from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.plugins.manager import Plugins
+from distinv.runtime.maintenance.backlog import Backlog, read_backlog
+from distinv.runtime.maintenance.restore import (
+    outvoted_problem,
+    reporting_os_errors,
+    state_of,
+    store_in,
+)
+from distinv.runtime.snapshots import STORE_FILE
+from distinv.sharedlog import records
+from distinv.sharedlog.api import LogFactory
+from distinv.sharedlog.worker import read_range
+from distinv.storage.tail import read_tail
+
+_PROBLEMS_MAX = 10_000
+"""Number of problems after which verification stops, so that they cannot fill the memory."""
+
+
+@frozen
+class Verified:
+    """The result of verifying one store."""
+
+    path: Path
+    seq: int
+    """Seq of the last applied command."""
+    records: int
+    """Number of ledger records from which the state was derived."""
+    problems: tuple[str, ...]
+    """Descriptions of the differences found; empty if the store is consistent."""
+    warning: str = ""
+    """Warning for the user if the latest commands may not have been checked, otherwise ""."""
+
+
+def verify(path: Path) -> Verified:
+    """Recompute a store's state from its ledger, and compare it with the stored state.
+
+    The check covers levels, reservations, stocktakes, idempotency keys and items, up to the last
+    entry that the server has applied. The server can keep running.
+
+    Args:
+        path: A server's data directory, or the file of an `InventoryStore`.
+
+    Returns:
+        The result, whose `problems` is empty if the store is consistent.
+
+    Raises:
+        ConfigError: There is no store at `path`.
+        StorageError: The store cannot be opened. This does not imply that it is damaged.
+    """
+    remove_abandoned()  # This run may need no copy of its own.
+    with reporting_os_errors(path):
+        if path.is_file():
+            return _verified(path)
+        store = store_in(path)
+        try:
+            backlog = read_backlog(path)
+        # The store can still be checked, and may be the cause of this error.
+        except StorageError as error:
+            backlog = Backlog(warning=str(error))
+        found = _verified(store)
+    if found.problems:
+        return found
+    if backlog.entries:
+        try:
+            with scratch_dir() as folder:
+                copy = folder / STORE_FILE
+                copy_store(store, copy)
+                backlog.apply_to(copy)
+                found = evolve(_verified(copy), path=store)
+        except (OSError, StorageError) as error:
+            return evolve(
+                found, warning=f"commands after seq {found.seq} were not checked: {error}"
+            )
+    return evolve(found, warning=backlog.warning)
+
+
+def _verified(store: Path) -> Verified:
+    if problem := outvoted_problem(store):
+        return Verified(store, 0, 0, (problem,))
+    try:
+        return read_store(store, lambda database: _compared(store, database))
+    except (sqlite3.Error, StoreDamaged) as error:
+        return Verified(store, 0, 0, (str(error),))
+
+
+def _compared(store: Path, database: Database) -> Verified:
+    found: list[str] = []
+    state, rows = None, 0
+    try:
+        report("checking the file")
+        check_copy(database, str(store))
+        state = read_state(database)
+        rows = sum(1 for _ in LedgerReader(database).rows())
+        # Until its first flush, a new server's store is empty and lacks even the default location.
+        blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
+        for problem in islice(() if blank else problems(database), _PROBLEMS_MAX):
+            found.append(problem)  # Append one at a time, because a later row may be unreadable.
+    except NewerSchema:
+        raise
+    except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
+        found.append(str(error).rstrip("."))
+    return Verified(store, 0 if state is None else state.seq, rows, tuple(dict.fromkeys(found)))
+
+
+async def compare_with_log(store: Path, log: str | LogFactory) -> str:
+    """Check that a store matches the current contents of a shared log.
+
+    Entries that are so far only in the server's journal count as part of the store.
+
+    Args:
+        store: Path of the store file.
+        log: URL or factory of the shared log.
+
+    Returns:
+        A description of the mismatch, or "" if the store matches the log.
+
+    Raises:
+        ConfigError: The store is not from a shared log, or the log has been trimmed past it.
+        LogUnavailable: The log service cannot be reached.
+    """
+    state = state_of(store)
+    last, voters, voters_index = state.position, state.voters, state.voters_index
+    if store.name == STORE_FILE:
+        for entry in read_tail(store.with_name("journal"), last).entries:
+            last = entry.position
+            if entry.kind == EntryKind.VOTERS:
+                voters, voters_index = decode_voters(entry.payload), entry.index
+    if voters is None or voters.voters:
+        raise ConfigError(f"{store} does not belong to a server on a shared log; omit --log")
+    chosen, number = Plugins().log(log, voters.cluster_name), last.index - voters_index
+    async with aclosing(await chosen.open_read_only()) as opened:
+        header = await opened.get(records.HEADER)
+        if header is None or records.decode_header_untrusted(header).voters != voters:
+            return f"{chosen.label} is not the log of this store; check the URL"
+        if not number:
+            return ""
+        if await opened.last_index() >= number:
+            record = (await read_range(opened, number, number))[0]
+            if record.number > number:
+                raise ConfigError(
+                    f"this store is older than the oldest record in {chosen.label}; start the "
+                    "server so that the store catches up"
+                )
+            if records.is_source(record, last):
+                return ""
+    return (
+        f"{chosen.label} has lost record {number}, which this store received earlier; see "
+        "`distinv recover`"
+    )

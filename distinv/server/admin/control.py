@@ -1,0 +1,220 @@
+"""Control requests from clients: pings, status, admin requests and key changes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import msgspec
+
+from distinv.entry import NodeId
+from distinv.errors import StorageError
+from distinv.server.admin.cluster_keys import ClusterKeys
+from distinv.server.admin.commit_checks import CommitChecks
+from distinv.server.admin.requests import AdminRequests
+from distinv.server.admin.switch_requests import SwitchRequests
+from distinv.server.clients.handler import ClientHandler
+from distinv.server.context import Context
+from distinv.server.log.running_plugins import RunningPlugins
+from distinv.server.peers.announcer import Announcer
+from distinv.server.store.machine import StoreDigest
+from distinv.server.store.maintenance import Maintenance
+from distinv.wire.batch import LogCommand
+from distinv.wire.keyring import Keyring
+from distinv.wire.messages import (
+    AdminRequest,
+    Answer,
+    DiskSpace,
+    KeyRequest,
+    Ping,
+    Pong,
+    StatusReply,
+    StatusRequest,
+)
+
+CONTROL_MESSAGES = (Ping, StatusRequest, AdminRequest, KeyRequest)
+
+_DIGEST = b""
+"""The kind of background job that computes the inventory digest."""
+
+_REMOVE = "remove it with `distinv remove`"
+_NOT_CURRENT = "the server has not read the whole log yet; retry when it has caught up"
+
+
+class Control:
+    def __init__(
+        self,
+        context: Context,
+        client_handler: ClientHandler,
+        announcer: Announcer,
+        keyring: Keyring | None,
+        plugins: RunningPlugins,
+    ) -> None:
+        self._node = context.node
+        self._step = context.step
+        self._send = context.send
+        self._client_handler = client_handler
+        self._permissions = client_handler.permissions
+        self._announcer = announcer
+        self._update_leadership_view = context.update_leadership_view
+        self.admin = AdminRequests(
+            context.limits,
+            client_handler.permissions,
+            lambda: b"".join(context.endpoint.key_prints[:1]),
+        )
+        self.keys = ClusterKeys(context, keyring, lambda: announcer.announce_by(0))
+        self.keys.enforce(client_handler.permissions.machine.dropped_keys)
+        self.commits = CommitChecks(context, client_handler)
+        self.plugins = plugins
+        self.switches = SwitchRequests(context, client_handler, self.admin, plugins)
+        self.disk: DiskSpace | None = None
+        """Disk space of this server. The driver updates this value."""
+        self.maintenance: Maintenance
+
+    def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
+        machine = self._permissions.machine  # A snapshot may have replaced the original machine.
+        status = self._announcer.status(machine, number, digest)
+        protocol, plugins = machine.cluster_settings.protocol, self.plugins
+        return msgspec.structs.replace(
+            status,
+            disk=self.disk,
+            limit_use=machine.limit_use(),
+            snapshot_problem=self.maintenance.snapshot_problem(),
+            store_problem=self.maintenance.problem,
+            repairs=self.maintenance.repairs,
+            protocol=protocol,
+            holdouts=tuple(self._describe_holdouts()) if protocol < self._node.protocol else (),
+            election=plugins.election,
+            multicast=plugins.multicast,
+            multicast_failed=plugins.multicast_failed,
+            chosen_election=plugins.chosen.election.name,
+            chosen_multicast=plugins.chosen.multicast.name,
+            plugin_problems=tuple(plugins.problems.values()),
+            plugin_failures=plugins.failures(),
+        )
+
+    def _describe_holdouts(self) -> Iterator[str]:
+        for name, protocol, reached in self._node.holdouts():
+            if 0 < protocol < self._node.protocol:
+                old = f"{name} supports only protocol {protocol}"
+                yield (
+                    f"{old}; upgrade it"
+                    if reached
+                    else f"{old} and does not answer; upgrade and start it, or {_REMOVE}"
+                )
+            elif not reached:
+                yield f"{name} does not answer; start it, or {_REMOVE}"
+
+    def on_message(
+        self, client: NodeId, message: Ping | StatusRequest | AdminRequest | KeyRequest, now: int
+    ) -> None:
+        match message:
+            case Ping():
+                self._on_ping(client, message, now)
+            case StatusRequest():
+                self._on_status(client, message, now)
+            case AdminRequest():
+                self._on_admin_request(client, message, now)
+            case KeyRequest():
+                self._on_key_request(client, message, now)
+
+    def _on_key_request(self, client: NodeId, message: KeyRequest, now: int) -> None:
+        """Handle a request to change the cluster keys.
+
+        Before adding a key, the server catches up with the log, to make sure that the client's own
+        key has not been dropped.
+        """
+        node, keys, dropped = self._node, self.keys, self.keys.dropped
+
+        def decide() -> None:
+            rejection = "" if keys.dropped == dropped else _NOT_CURRENT
+            self._send(client, keys.on_request(message, rejection), node.now)
+
+        if message.step != "add" or node.bootstrap is not None:
+            self._send(client, keys.on_request(message), now)
+        elif node.leader is None:
+            self._send(client, keys.on_request(message, _NOT_CURRENT), now)
+        else:
+            self._client_handler.reads.after_barrier(None, message.number, decide)
+
+    def _on_admin_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
+        if message.what == "check":
+            self._update_leadership_view()
+            if not self.admin.denies(client, message, self._client_handler.view):
+                self.commits.on_request(client, message.number)
+        elif message.what == "backup":
+            self._on_backup(client, message)
+        elif message.what == "switch":
+            self._update_leadership_view()
+            self.switches.on_request(client, message, now)
+        elif message.what == "whoami":
+            self._decide_admin_request(client, message, now)
+        else:
+            self._on_cluster_request(client, message, now)
+
+    def _on_backup(self, client: NodeId, message: AdminRequest) -> None:
+        """Answer with the index that a backup must reach to contain every acknowledged command."""
+
+        def answer() -> None:
+            index = self._permissions.machine.position.index
+            self._send(client, Answer(message.number, index.to_bytes(8)), self._node.now)
+
+        self._update_leadership_view()
+        if not self.admin.denies(client, message, self._client_handler.view):
+            self._client_handler.reads.after_barrier(client, message.number, answer)
+
+    def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
+        """Handle an admin request. For limits, first confirm that this server is not deposed."""
+
+        def decide() -> None:
+            # The rights of a disconnected client are no longer known.
+            if client == self._node.self_id or client in self._client_handler.clients:
+                self._decide_admin_request(client, message, self._node.now)
+
+        if message.what == "limits" and self._node.serving:
+            self._client_handler.reads.after_barrier(client, message.number, decide)
+        else:
+            self._decide_admin_request(client, message, now)
+
+    def _decide_admin_request(
+        self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
+    ) -> None:
+        self._update_leadership_view()
+        request = self.admin.on_request(client, message, self._client_handler.view, term)
+        if isinstance(request, LogCommand):
+            self._client_handler.submitted.append(request)
+        elif request is not None:
+            self._step(request, now)
+
+    def _on_ping(self, client: NodeId, message: Ping, now: int) -> None:
+        self._update_leadership_view()
+        view = self._client_handler.view
+        pong = Pong(
+            message.number,
+            view.leader or 0,
+            view.leader_address,
+            self._announcer.server_list.leaderless.lasts_us(now),
+        )
+        self._send(client, pong, now)
+
+    def _on_status(self, client: NodeId, message: StatusRequest, now: int) -> None:
+        """Send the status, after computing the digest in the background if requested."""
+        claims = self._permissions.holders.get(client)
+
+        def may_read() -> bool:
+            return claims is None or (
+                claims.may("read") and not self._permissions.check_name(claims.name, claims)
+            )
+
+        def answer(digest: StoreDigest | StorageError | None, now: int) -> None:
+            if isinstance(digest, StorageError) or self._node.withdrawn or not may_read():
+                digest = None
+            status = self.status(message.number, digest)
+            if claims is not None:
+                # Omit the list of keys, because it would reveal the names of other clients.
+                status = msgspec.structs.replace(status, keys=())
+            self._send(client, status, now)
+
+        wanted = message.digest and may_read()
+        # The digest is also omitted if too many requests are already waiting for it.
+        if not wanted or not self._client_handler.jobs.request(_DIGEST, answer):
+            answer(None, now)

@@ -1,0 +1,135 @@
+"""Run the election and the multicast that the log selects (`distinv switch`).
+
+Invariants:
+
+1. A server runs the plugins that its *applied* state selects, whether that state comes from an
+   entry, a snapshot or its own disk. Until the first switch, it runs the ones it was started with.
+2. A name from the log is only ever looked up among the registered plugins.
+3. A switch never stops a server. If a plugin is missing or its factory raises, the server falls
+   back to its own election, or to its links.
+4. Servers apply a switch at different times, and need no barrier. An election only nominates, and
+   the core's watchdog campaigns if no nomination succeeds. For the multicast, see `multicaster.py`.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from random import Random
+from typing import Any
+
+from distinv.core import events
+from distinv.election.api import ElectionContext, ElectionFactory
+from distinv.errors import PluginError
+from distinv.multicast.api import MulticastContext
+from distinv.server.context import Context, plugin_random
+from distinv.server.log.multicaster import Multicaster
+from distinv.wire.batch import NO_PLUGINS, Chosen, ChosenPlugins
+
+
+class RunningPlugins:
+    def __init__(
+        self, context: Context, multicaster: Multicaster, own_election: ElectionFactory
+    ) -> None:
+        self._context = context
+        self._multicaster = multicaster
+        self._own_election = own_election
+        self.chosen = NO_PLUGINS
+        """The choice that this server has last acted on."""
+        self.election = context.settings.election_label
+        """Name of the election in use."""
+        self.multicast = context.settings.multicast_label
+        """Name of the multicast in use, even if it has been disabled after an error."""
+        self.problems: dict[str, str] = {}
+        """Maps a kind of plugin to the reason why this server does not run the chosen one."""
+
+    @property
+    def multicast_failed(self) -> bool:
+        return self._multicaster.failed
+
+    def failures(self) -> tuple[str, ...]:
+        """Return a message for each running election, discovery or observer that has failed."""
+        node, found = self._context.node, self._context.settings.plugin_failures()
+        if node.election_failure:
+            found.append(f"the {node.election_failure:.300}")
+        return tuple(found)
+
+    def try_out(self, kind: str, name: str) -> str:
+        """Create and discard a plugin. Return the reason why that fails, or ""."""
+        try:
+            self._create(kind, name, Random(0))
+        except PluginError as error:
+            return _summary(error)
+        return ""
+
+    def follow(self, chosen: ChosenPlugins, now: int) -> None:
+        """Replace each plugin that has been switched since the last call."""
+        before, self.chosen = self.chosen, chosen
+        if not self._context.node.uses_plugins:
+            return  # The store has moved to a shared log, which needs neither plugin.
+        if chosen.election != before.election:
+            self._switch_election(chosen.election.name, now)
+        if chosen.multicast != before.multicast:
+            self._switch_multicast(chosen.multicast, now)
+
+    def _switch_election(self, name: str, now: int) -> None:
+        context, own = self._context, self._context.settings.election_label
+        random = plugin_random(context.random)
+        election = self._start("election", name, random, own, own)
+        if election is None:
+            name = own
+            with suppress(Exception):  # The previous election then stays in use.
+                election = self._own_election(
+                    ElectionContext(context.node.self_id, random, context.timing)
+                )
+        if election is not None:
+            self.election = name
+            context.step(events.ElectionReplaced(name, election), now)
+
+    def _switch_multicast(self, chosen: Chosen, now: int) -> None:
+        context, multicaster = self._context, self._multicaster
+        own, random = context.settings.multicast_label, plugin_random(context.random)
+        strategy = self._start("multicast", chosen.name, random, own, "fanout")
+        self.multicast = "fanout" if strategy is None else chosen.name
+        multicaster.replace(strategy, chosen.name, chosen.count, now)
+        context.node.multicast = multicaster.report
+
+    def _create(self, kind: str, name: str, random: Random) -> Any:
+        """Create a registered plugin, or raise PluginError."""
+        context, settings = self._context, self._context.settings
+        if name not in (settings.elections if kind == "election" else settings.multicasts):
+            raise PluginError(f"the cluster's {kind} {name!r:.40} is not installed")
+        common = context.node.self_id, random, context.timing
+        try:
+            if kind == "election":
+                return settings.elections[name](ElectionContext(*common))
+            given = MulticastContext(*common, context.limits, self._multicaster.group_bytes)
+            return settings.multicasts[name](given)
+        except PluginError:
+            raise
+        except Exception as error:  # A plugin can raise anything.
+            raise PluginError(f"the {kind} {name} failed to start: {error!r:.200}") from error
+
+    def _start(self, kind: str, name: str, random: Random, own: str, fallback: str) -> Any:
+        """Create a registered plugin and log the outcome. Return None if that fails."""
+        try:
+            plugin = self._create(kind, name, random)
+        except PluginError as error:
+            self.problems[kind] = _summary(error)
+            text = (
+                f"{error}; this server uses {fallback} instead. Install or repair the plugin and "
+                f"restart this server, or select another with `distinv switch --{kind}`"
+            )
+            cause = error if error.__cause__ else None
+            self._context.lines.append(events.LogMessage("warning", text, cause))
+            return None
+        self.problems.pop(kind, None)
+        text = f"using the {kind} {name}, which was selected with `distinv switch`"
+        if name != own:
+            text += f"; it overrides this server's --{kind} {own}"
+        self._context.log(text)
+        return plugin
+
+
+def _summary(error: PluginError) -> str:
+    """Return the message in a form that the wire accepts, even if it quotes an invalid path."""
+    return str(error)[:500].encode(errors="replace").decode()

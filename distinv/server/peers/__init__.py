@@ -1,0 +1,1 @@
+"""Finding other servers, and telling them apart from strangers and copies."""

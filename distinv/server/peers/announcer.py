@@ -1,0 +1,242 @@
+"""The announcer, which advertises this server and processes the beacons of other servers.
+
+Beacons go to all listeners, the server list goes to connected clients, and the status is sent on
+request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from distinv._util.hosts import format_address, without_zone
+from distinv._util.throttle import Throttle
+from distinv.core.leader import Leader
+from distinv.errors import StoreDamaged
+from distinv.server.admin.key_users import KeyUsers
+from distinv.server.clients.handler import ClientHandler
+from distinv.server.clients.histories import Histories
+from distinv.server.context import Context
+from distinv.server.peers.dissolving import Dissolving
+from distinv.server.peers.server_list import ServerList
+from distinv.server.store.machine import Machine, StoreDigest
+from distinv.transport.api import Address
+from distinv.wire import messages
+from distinv.wire.codec import encode
+from distinv.wire.endpoint import Incoming, Notice
+from distinv.wire.messages import Beacon
+from distinv.wire.shared_limits import encode_limits
+
+
+class Announcer:
+    """Sends this server's beacons, server list and status."""
+
+    def __init__(
+        self,
+        context: Context,
+        client_handler: ClientHandler,
+        dissolving: Dissolving,
+        targets: Callable[[], Sequence[Address]],
+        mark: Callable[[], bytes],
+        now: int,
+    ) -> None:
+        timing, limits = context.timing, context.limits
+        self._node = context.node
+        self._endpoint = context.endpoint
+        self._client_handler = client_handler
+        self._settings = context.settings
+        self._dissolving = dissolving
+        self._targets = targets
+        self._mark = mark
+        self._timing = timing
+        self._random = context.random
+        self._log = context.log
+        self.announce_at = now
+        self.server_list = ServerList(context, client_handler, now)
+        self.histories = Histories(context, client_handler)
+        self.server_list.forked = self.histories.forked
+        self._key_users = KeyUsers(client_handler, context.endpoint, self.server_list.name_of)
+        self._alarms = Throttle(timing.alarm_us, limits.servers_max)
+        """Rate limit for duplicate cluster name errors, by the other cluster's id."""
+        self._warnings = Throttle(timing.alarm_us, limits.notices_max)
+        """Rate limit for endpoint notices, by kind and address."""
+        self._foreign_beacons = Throttle(timing.beacon_us, limits.servers_max)
+        """Rate limit for the beacons sent to servers of other clusters."""
+        self._introductions = Throttle(2 * timing.beacon_unjoined_us, limits.servers_max)
+        """Rate limit for `_introduce`, by address. Two servers would otherwise reply forever."""
+
+    # --- beacons ------------------------------------------------------------------------------
+
+    def announce_by(self, time: int) -> None:
+        """Schedule the next beacon for no later than `time`."""
+        self.announce_at = min(self.announce_at, time)
+
+    def on_deadline(self, now: int) -> None:
+        if now < self.announce_at:
+            return
+        if not self._node.identified:
+            self.announce_at = now + self._timing.link_ack_us
+            return
+        settled = self._node.leader is not None
+        interval = self._timing.beacon_us if settled else self._timing.beacon_unjoined_us
+        self.announce_at = now + interval * 3 // 4 + self._random.randrange(interval // 2)
+        body = encode(self._beacon(now))
+        # Also send to the servers named in the log, so that they learn which of our addresses they
+        # can reach.
+        for target in (*self._targets(), *self._node.announced_addresses()):
+            self._endpoint.send_to(target, body, now)
+        self._key_users.update(now)
+        self._client_handler.drop_idle_clients(now - self._timing.link_idle_us)
+        self.server_list.refresh(now)
+
+    def reply_to_discover(self, incoming: Incoming, cluster_name: str, now: int) -> None:
+        """Answer a client that is looking for a cluster with our name.
+
+        The cluster id need not match, because the client may still know the id of a cluster that
+        ours has replaced.
+        """
+        if cluster_name != self._settings.cluster_name:
+            return
+        self._dissolving.on_discover(incoming, now)
+        if self._node.identified:
+            self._endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
+
+    def _beacon(self, now: int, forked: int = 0) -> Beacon:
+        node = self._node
+        ends = node.bootstrap is not None or node.log.dissolved is not None
+        leader = None if ends else node.leader
+        address = self._endpoint.address_of(leader) if leader not in (None, node.self_id) else None
+        return Beacon(
+            self._settings.cluster_name,
+            self._endpoint.cluster_id,
+            self._settings.server_name,
+            leader or 0,
+            without_zone(address),
+            node.leader_ballot,
+            node.log.last_index,
+            self._settings.expect,
+            node.bootstrap.sees if node.bootstrap is not None else (),
+            *self._endpoint.speaks,
+            role=self.server_list.role(),
+            commit=node.commit,
+            no_quorum_us=self.server_list.leaderless.lasts_us(now),
+            limits=encode_limits(node.limit_options.wanted),
+            pending_limits=node.limit_options.pending,
+            mark=self._mark(),
+            forked=forked,
+        )
+
+    # --- other servers ------------------------------------------------------------------------
+
+    def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
+        """Handle a beacon. Return True if its sender is in this cluster or is uninitialized."""
+        endpoint = self._endpoint
+        own_id = endpoint.cluster_id
+        own_name = beacon.cluster_name == self._settings.cluster_name
+        if not own_name or incoming.peer == self._node.self_id:
+            return False
+        if self._dissolving.on_beacon(incoming, beacon, now):
+            return False
+        if own_id and beacon.cluster_id not in (0, own_id):
+            self._alarm(incoming, beacon, now)
+            return False
+        if own_id and beacon.cluster_id:
+            self.histories.on_beacon(incoming, beacon, now, self._notify_foreign_server)
+        if not endpoint.connected(incoming.peer):
+            endpoint.connect(incoming.peer, incoming.address, now, incoming.seal)
+        if self.server_list.on_beacon(incoming.peer, beacon, now):
+            where = format_address(incoming.address)
+            self._log(f"discovered server {beacon.server_name} at {where}", "debug")
+        lost = beacon.cluster_id == 0 or (beacon.leader == 0 and self._node.serving)
+        if lost and own_id:
+            endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
+        elif lost or (beacon.leader == 0 and self._node.leader is not None):
+            self._introduce(incoming.address, incoming, now)
+        elif beacon.leader_address is not None and self._node.leader is None:
+            self._introduce(beacon.leader_address, incoming, now)
+        return True
+
+    def _introduce(self, address: Address, cause: Incoming, now: int) -> None:
+        """Send a beacon to a peer or a leader that this server's address list may lack."""
+        if self._node.identified and self._introductions.allows(address, now):
+            self._endpoint.send_to(address, encode(self._beacon(now)), now, cause.seal)
+
+    def _notify_foreign_server(self, incoming: Incoming, now: int) -> None:
+        """Send a beacon to a server with a conflicting history, so that it also detects the
+        conflict.
+        """
+        if self._foreign_beacons.allows(incoming.peer, now):
+            body = encode(self._beacon(now, forked=incoming.peer))
+            self._endpoint.send_to(incoming.address, body, now, incoming.seal)
+
+    def _alarm(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
+        """Log a duplicate cluster name once a minute, and notify the other cluster."""
+        self._notify_foreign_server(incoming, now)
+        if not self._alarms.allows(beacon.cluster_id, now):
+            return
+        self._log(
+            f"another cluster is also named {beacon.cluster_name!r}: server {beacon.server_name} "
+            f"at {format_address(incoming.address)} belongs to cluster "
+            f"{beacon.cluster_id:016x}, and this server to {self._endpoint.cluster_id:016x}. The "
+            "clusters will not be merged; rename or stop one of them",
+            "error",
+        )
+
+    def on_notice(self, notice: Notice, now: int) -> None:
+        """Log that a peer uses a different key or version. The message is rate-limited."""
+        source: object = notice.address
+        if self._endpoint.is_reliable(notice.address):
+            source = notice.address[0], notice.detail  # Each connection has another port.
+        if not self._warnings.allows((notice.kind, source), now):
+            return
+        # Another cluster on the same network is harmless unless it has the same name.
+        level = "debug" if notice.kind == "foreign_cluster" else "warning"
+        self._log(f"{format_address(notice.address)}: {notice.detail or notice.kind}", level)
+
+    @property
+    def remembered(self) -> tuple[int, int]:
+        """The number of servers and the number of other clusters that the announcer remembers."""
+        return self.server_list.remembered, len(self._alarms)
+
+    # --- the status ---------------------------------------------------------------------------
+
+    def status(
+        self, machine: Machine, number: int, digest: StoreDigest | None
+    ) -> messages.StatusReply:
+        """Return the status that `distinv status` shows.
+
+        If `digest` is given, the status reports the seq at which the digest was computed.
+        """
+        node, settings = self._node, self._settings
+        state_digest = ""
+        with suppress(StoreDamaged):
+            state_digest = machine.state_digest() if node.has_store else ""
+        return messages.StatusReply(
+            number,
+            node.self_id,
+            settings.server_name,
+            settings.cluster_name,
+            self._endpoint.cluster_id,
+            self.server_list.role(),
+            node.leader or 0,
+            node.leader_ballot,
+            node.log.last_index,
+            node.commit,
+            machine.position.index,
+            machine.seq if digest is None else digest.seq,
+            state_digest,
+            "" if digest is None else digest.value,
+            settings.election_label,
+            self.server_list.servers(),
+            machine.session_count,
+            self.server_list.leaderless.lasts_us(node.now),
+            node.now + node.clocks.own.raw_us,
+            node.role.time_us if isinstance(node.role, Leader) else 0,
+            encode_limits(node.limit_options.wanted),
+            settings.put_back_us,
+            self._key_users.report(node.now, machine.revoked),
+            node.log_status(),
+            forks=self.histories.forks(),
+            elections=tuple(settings.elections),
+            multicasts=tuple(settings.multicasts),
+        )

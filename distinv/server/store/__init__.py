@@ -1,0 +1,1 @@
+"""The state machine's checkpoints, snapshots, comparison and repair."""

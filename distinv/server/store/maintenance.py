@@ -1,0 +1,274 @@
+"""Background work on the store: checkpoints for log compaction, and snapshot transfers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Protocol
+
+from distinv._util.field_types import TEXT_CHARS_MAX
+from distinv._util.throttle import Throttle
+from distinv.core.events import StoreDurable
+from distinv.entry import NodeId, Position, SnapshotHead
+from distinv.errors import StorageError
+from distinv.server.background_jobs import BackgroundJob, prepared
+from distinv.server.context import Context
+from distinv.server.store.machine import Machine
+from distinv.server.store.snapshot_fetch import SnapshotFetch, SnapshotSink
+from distinv.server.store.snapshot_sender import SnapshotSender, SnapshotSource
+from distinv.wire.messages import ServerInfo, SnapshotPart, SnapshotPull
+from distinv.wire.versions import Since
+
+
+class Stores(SnapshotSink, Protocol):
+    """The driver's part in replacing a store."""
+
+    def stand_in(self) -> Machine:
+        """Return an empty machine in memory, for a server that has lost its store."""
+        ...
+
+    def mark_outvoted(self) -> None:
+        """Durably record that the store must not be opened again. Raises StorageError."""
+        ...
+
+
+class Maintenance:
+    """Maintains one server's store for as long as the server belongs to the same cluster."""
+
+    def __init__(
+        self,
+        context: Context,
+        make_copy: Callable[[], Callable[[], SnapshotSource]],
+        snapshot_sink: Stores,
+        servers: Callable[[], tuple[ServerInfo, ...]] = tuple,
+    ) -> None:
+        """The server calls `make_copy` on the event loop. It returns a function that copies the
+        store, and that function runs in a worker thread. `servers` lists the cluster's servers.
+        """
+        timing, limits = context.timing, context.limits
+        self._node = context.node
+        self._timing = timing
+        self._limits = limits
+        self._step = context.step
+        self._send = context.send
+        self.sender = SnapshotSender(partial(prepared, make_copy), timing, limits)
+        self._endpoint = endpoint = context.endpoint
+        self._log = context.log
+        self._servers = servers
+        self.fetch = SnapshotFetch(
+            snapshot_sink,
+            timing,
+            limits,
+            lambda node: endpoint.protocol_of(node) >= Since.PIPELINING,
+        )
+        self._failures: dict[NodeId, str] = {}
+        """The servers that could not provide a snapshot in the current fetch, with the reasons."""
+        self._asked: NodeId | None = None
+        """The server that was last asked in place of one that failed."""
+        self._log_throttle = Throttle(timing.snapshot_rest_us, limits.notices_max)
+        self.next_check_at = context.node.now + timing.compact_us
+        """Time of the next check for whether the log can be compacted."""
+        self.has_work = True
+        """Whether `take_jobs` may have a job to return."""
+        self._checkpointing = False
+        self.stores = snapshot_sink
+        self.problem = ""
+        """The reason why this server's store must not be copied, or ""."""
+        self.repairs = 0
+        self.rejected = b""
+        """Digest of the last received snapshot that was damaged."""
+        self.purge_index = 0
+        """Index of an entry that must never be applied again, or 0 once that is certain."""
+
+    def take_jobs(self, machine: Machine, now: int) -> list[BackgroundJob]:
+        """Return the background jobs to start now."""
+        jobs: list[BackgroundJob] = []
+        if not self._node.has_store:
+            self.has_work = False
+            return jobs
+        copy = self.sender.take_work(machine.position.index, now)
+        if copy is not None:
+            jobs.append(BackgroundJob(partial(_attempt, copy), self._copied, self.sender.failed))
+        if not self._checkpointing and self._checkpoint_due(machine, now):
+            self._checkpointing = True
+            jobs.append(
+                BackgroundJob(
+                    prepared(machine.checkpointer), self._checkpointed, _nothing, fatal=True
+                )
+            )
+        self.has_work = self.sender.wanted or machine.checkpoint_due
+        return jobs
+
+    def _copied(self, result: SnapshotSource | StorageError, now: int) -> None:
+        if isinstance(result, StorageError):
+            problem = f"cannot make a snapshot: {result}"
+            self._log(problem, "warning")
+            self.sender.failed(problem[:TEXT_CHARS_MAX], now)
+        else:
+            self.sender.made(result, now)
+
+    def snapshot_problem(self) -> str:
+        """Return the reason why this server cannot send or obtain a snapshot, or ""."""
+        failure = None if self.fetch.source is None else self._failures.get(self.fetch.source)
+        problem = self.sender.problem if failure is None else f"needs a snapshot, but {failure}"
+        return problem[:TEXT_CHARS_MAX]
+
+    def _checkpoint_due(self, machine: Machine, now: int) -> bool:
+        """Return whether enough has been written to justify a checkpoint, or whether compaction is
+        due.
+        """
+        if now >= self.next_check_at:
+            if self.purge_index > self._node.log.base.index:
+                self.next_check_at = now + self._timing.retry_us
+                return True
+            self.next_check_at = now + self._timing.compact_us
+            if self._node.log.should_compact(self._limits) or not (
+                machine.damage or machine.shrink_wal()
+            ):
+                return True
+        return machine.checkpoint_due
+
+    def _checkpointed(self, position: Position | StorageError, now: int) -> None:
+        self._checkpointing, node = False, self._node
+        if isinstance(position, StorageError):
+            return
+        if node.log.base.index < self.purge_index <= position.index:
+            self._step(StoreDurable(position.index, keep_recent=False), now)
+            node.snapshot_write_id = node.durability.next_write_id
+        if node.is_repairing and self.fetch.has_begun:
+            return  # The entries after the incoming snapshot will be applied again.
+        floor = self.sender.floor()
+        index = position.index if floor is None else min(position.index, floor)
+        self._step(StoreDurable(index), now)
+
+    def purge(self, index: int) -> None:
+        """Make the store durable, and then drop the log up to `index`."""
+        self.purge_index, self.next_check_at = index, 0
+
+    def is_purging(self) -> bool:
+        if self.purge_index <= self._node.log.base.index and self._node.may_fetch_snapshot:
+            self.purge_index = 0
+        return self.purge_index > 0
+
+    def on_pull(self, receiver: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
+        """Handle a request for a snapshot chunk, from another server or for a backup."""
+        if self._node.bootstrap is not None:
+            return
+        base = self._node.log.base.index
+        for_backup = all(server.node != receiver for server in self._servers())
+        if self.problem and (self._node.withdrawn or not for_backup):
+            self._send(receiver, SnapshotPart(None, 0, b"", self.problem), now)
+            return
+        part = self.sender.on_pull(
+            receiver, pull, base=base, applied=applied, now=now, for_backup=for_backup
+        )
+        self.has_work = self.has_work or self.sender.wanted
+        if part is not None:
+            self._send(receiver, part, now)
+
+    def want(self, source: NodeId, now: int) -> None:
+        """Fetch a snapshot from `source`, whose log no longer has the entries that we need."""
+        if not self._node.may_fetch_snapshot:
+            return  # The leader will report again that this server is behind.
+        if self.fetch.source is None:
+            self._failures.clear()
+            self._node.log_message(f"requesting a snapshot from {self._node.name_of(source)}")
+        elif source in self._failures:
+            source = self.fetch.source
+        self.fetch.want(source, self._above, now)
+
+    @property
+    def _above(self) -> int:
+        """The index that a snapshot must exceed. A repair can use any that the log continues."""
+        node = self._node
+        return max(node.log.base.index - 1, 0) if node.is_repairing else node.commit
+
+    def repair_from(self, sources: list[NodeId], now: int) -> None:
+        """Fetch a replacement for the store from one of `sources`, or stop if there is none."""
+        node, fetch = self._node, self.fetch
+        if self.received() is not None:
+            return
+        if not sources or node.needs_snapshot:
+            if node.is_repairing:
+                fetch.stop()
+            node.is_repairing = False
+        elif fetch.source is None or (node.is_repairing and fetch.source not in sources):
+            node.is_repairing = True
+            fetch.stop()
+            self.want(self._next_of(sources), now)
+
+    def received(self) -> SnapshotHead | None:
+        """Return the head of the snapshot that is ready to be verified and installed, if any.
+
+        A relay skips no records for another server's snapshot, so it first reads up to there.
+        """
+        head, node = self.fetch.complete, self._node
+        if head is not None and node.is_repairing and not node.voters:
+            return head if head.position.index <= node.durability.durable_index else None
+        return head
+
+    def reject(self, now: int, *, is_damaged: bool) -> int:
+        """Discard the received snapshot, and return the delay before the next attempt."""
+        source, head = self.fetch.source, self.fetch.complete
+        if not is_damaged or source is None or head is None:
+            return self.fetch.reject(now)
+        # Only the first damaged snapshot costs no delay, in case every server sends one.
+        delay_us = self.fetch.reject(now) if self.rejected else 0
+        self.fetch.stop()
+        self.rejected, self._asked = head.digest, source
+        self._failures[source] = f"{self._node.name_of(source)} sent a damaged one"
+        self._ask_next(now)
+        return delay_us
+
+    def _next_of(self, servers: Iterable[NodeId]) -> NodeId:
+        # Take turns even across fetches, because one of the servers may never answer.
+        self._asked = min(servers, key=lambda each: (each <= (self._asked or 0), each))
+        return self._asked
+
+    def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> None:
+        """Handle a received snapshot chunk."""
+        problem = self.fetch.on_part(source, part, now)
+        if not problem:
+            if part.head is not None:
+                self._failures.pop(source, None)
+            return
+        names = {server.node: server.name for server in self._servers()}
+        failure = f"{names.get(source) or self._node.name_of(source)} {problem}"
+        if self._log_throttle.allows(str(source), now):
+            self._log(failure, "error")
+        if self.fetch.source is not None:
+            self._failures[source] = failure
+            self._ask_next(now)
+
+    def _ask_next(self, now: int) -> None:
+        """Continue the fetch with the next server that has applied more than this one."""
+        addresses = {
+            NodeId(server.node): server.address
+            for server in self._servers()
+            if server.node != self._node.self_id
+            and server.role != "unreachable"
+            and server.index > self._above
+        }
+        if not addresses:
+            return
+        node = self._next_of(addresses)
+        if (address := addresses[node]) is not None and not self._endpoint.connected(node):
+            self._endpoint.connect(node, address, now)
+        self.fetch.want(node, self._above, now + self._timing.retry_us)
+
+    def on_deadline(self, now: int) -> None:
+        self.sender.on_deadline(now)
+        asked = self.fetch.on_deadline(self._above, now)
+        if asked is not None:
+            self._send(*asked, now)
+
+
+def _attempt(copy: Callable[[], SnapshotSource]) -> SnapshotSource | StorageError:
+    try:
+        return copy()
+    except StorageError as error:
+        return error
+
+
+def _nothing() -> None:
+    """Do nothing. This is the `fail` callback of a job whose failure stops the server."""

@@ -1,0 +1,216 @@
+"""Fetch a snapshot of another server's store, in chunks.
+
+The sender does not track the transfer, so the receiver sets the pace. It requests consecutive
+chunks ahead, within a window (`snapshot_window`). Requests and responses are ordered, and the
+receiver goes back to the first missing byte if a response is overdue. Received chunks are stored,
+which lets the receiver resume after a pause, a lost link or its own restart.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import NamedTuple, Protocol
+
+from distinv.config import Limits, Timing
+from distinv.entry import NodeId, SnapshotHead
+from distinv.server.store.snapshot_window import SnapshotWindow
+from distinv.wire.messages import SnapshotPart, SnapshotPull
+
+
+class SnapshotSink(Protocol):
+    """Storage for the chunks of a snapshot until it is complete."""
+
+    def resume(self) -> tuple[SnapshotHead, int] | None:
+        """Return the head and the received size of a partial snapshot, or None if there is none."""
+        ...
+
+    def begin(self, head: SnapshotHead) -> None:
+        """Discard any partial snapshot and start receiving `head`. Raises StorageError."""
+        ...
+
+    def write(self, offset: int, data: bytes) -> None:
+        """Store the next chunk. Raises StorageError."""
+        ...
+
+
+class _Request(NamedTuple):
+    size_bytes: int
+    outstanding_bytes: int
+    """Number of bytes that were outstanding once this request had been sent."""
+    sent_at: int
+
+
+class SnapshotFetch:
+    """Fetches one snapshot at a time, from one server at a time."""
+
+    def __init__(
+        self,
+        snapshot_sink: SnapshotSink,
+        timing: Timing,
+        limits: Limits,
+        pipelines: Callable[[NodeId], bool] = lambda _: False,
+    ) -> None:
+        """`pipelines` returns whether a server supports protocol `Since.PIPELINING`."""
+        self._pipelines = pipelines
+        self._sink = snapshot_sink
+        self._timing = timing
+        self._limits = limits
+        self.source: NodeId | None = None
+        self._head: SnapshotHead | None = None
+        self._offset = 0
+        self._wanted_from = 0
+        """A snapshot is useful only if it extends beyond this index."""
+        self._request_at = 0
+        self._requests: deque[_Request] = deque()
+        """The unanswered requests, which cover consecutive bytes from `_offset` on."""
+        self._window = SnapshotWindow(limits.snapshot_chunk_bytes)
+        self._overdue_at = 0
+        self._give_up_at = 0
+        self._backoff_us = timing.snapshot_rest_us
+        self._backoff_until = 0
+        self.complete: SnapshotHead | None = None
+        """Head of a fully received snapshot that is waiting to be verified and installed."""
+
+    def want(self, source: NodeId, above: int, now: int) -> None:
+        """Start fetching a snapshot from `source`. The snapshot must extend beyond entry
+        `above`.
+        """
+        if self.complete is not None:
+            return
+        self._wanted_from = above
+        if self.source == source:
+            return
+        if self.source is None:
+            begun = self._sink.resume()
+            if begun is not None and begun[0].position.index > above:
+                self._head, self._offset = begun
+        self.source = source
+        self._rewind()
+        self._request_at = max(now, self._backoff_until)
+        self._give_up_at = self._request_at + self._timing.link_idle_us
+
+    def reject(self, now: int) -> int:
+        """Reject the received snapshot, and return the delay before the next attempt.
+
+        The delay grows exponentially, because the next snapshot may be unusable too, for example if
+        it has a newer format.
+        """
+        self.stop()
+        backoff_us, self._backoff_us = self._backoff_us, self._backoff_us * 2
+        self._backoff_us = min(self._backoff_us, self._timing.snapshot_rest_ceiling_us)
+        self._backoff_until = now + backoff_us
+        return backoff_us
+
+    def installed(self) -> None:
+        """Finish the fetch and reset the backoff after the snapshot has been installed."""
+        self.stop()
+        self._backoff_us = self._timing.snapshot_rest_us
+
+    def stop(self) -> None:
+        """Stop fetching. The chunks received so far are kept, so the fetch can be resumed."""
+        self.source = self._head = self.complete = None
+        self._offset = 0
+
+    @property
+    def has_begun(self) -> bool:
+        return self._head is not None
+
+    def _rewind(self) -> None:
+        self._requests.clear()
+        self._window = SnapshotWindow(self._limits.snapshot_chunk_bytes)
+
+    def _next_size(self, source: NodeId) -> int:
+        """Return the size of the next request, or 0 if it must wait for a response."""
+        if not self._pipelines(source):
+            return 0 if self._requests else self._limits.snapshot_chunk_bytes
+        size = self._window.request_bytes
+        if not self._requests:
+            return size
+        outstanding = self._outstanding_bytes()
+        if self._head is None or self._offset + outstanding >= self._head.size_bytes:
+            return 0
+        return size if outstanding + size <= self._window.size_bytes else 0
+
+    def _outstanding_bytes(self) -> int:
+        return sum(request.size_bytes for request in self._requests)
+
+    def deadline(self) -> int | None:
+        if self.source is None or self.complete is not None:
+            return None
+        due = self._request_at if self._next_size(self.source) else self._overdue_at
+        return min(due, self._give_up_at)
+
+    def on_deadline(self, commit: int, now: int) -> tuple[NodeId, SnapshotPull] | None:
+        """Return the next chunk request if one is due. `commit` is the local commit index."""
+        source, due = self.source, self.deadline()
+        if source is None or due is None or now < due:
+            return None
+        # If the commit index has advanced, entries are arriving again and no snapshot is needed.
+        if now >= self._give_up_at or commit > self._wanted_from:
+            self.stop()
+            return None
+        if self._requests and now >= self._overdue_at:
+            self._rewind()
+        if not self._requests:
+            self._overdue_at = now + self._timing.client_answer_us
+        size, outstanding = self._next_size(source), self._outstanding_bytes()
+        self._requests.append(_Request(size, outstanding + size, now))
+        # A late timer is made up for, but only by one interval.
+        pace_us = self._timing.snapshot_pace_us
+        self._request_at = max(self._request_at, now - pace_us)
+        self._request_at += pace_us * size // self._limits.snapshot_chunk_bytes
+        digest = b"" if self._head is None else self._head.digest
+        limit = size if self._pipelines(source) else 0
+        return source, SnapshotPull(digest, self._offset + outstanding, self._wanted_from, limit)
+
+    def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> str:
+        """Handle a chunk, or a notice that the snapshot is not ready.
+
+        Return an error message if the sender reports a problem or the snapshot is rejected, else
+        "". Raises StorageError.
+        """
+        # Accept one response per request, so that a flood causes neither writes nor delays.
+        if source != self.source or not self._requests or self.complete is not None:
+            return ""
+        head = part.head
+        if head is None or head.position.index <= self._wanted_from:
+            self._rewind()
+            self._request_at = now + self._timing.retry_us
+            if head is None:
+                self._give_up_at = now + self._timing.link_idle_us
+            return part.problem
+        if not 0 < head.size_bytes <= self._limits.snapshot_bytes_max:
+            self.reject(now)
+            most = self._limits.snapshot_bytes_max
+            return (
+                f"offered a snapshot of {head.size_bytes} bytes, which exceeds the limit of {most}"
+            )
+        self._take(head, part, now)
+        return ""
+
+    def _take(self, head: SnapshotHead, part: SnapshotPart, now: int) -> None:
+        is_new = self._head != head
+        if is_new:
+            self._sink.begin(head)
+            self._head, self._offset = head, 0
+        if part.offset == self._offset and part.data:
+            chunk = part.data[: head.size_bytes - self._offset]
+            self._sink.write(self._offset, chunk)
+            self._offset += len(chunk)
+            self._give_up_at = now + self._timing.link_idle_us
+            self._overdue_at = now + self._timing.client_answer_us
+            request = self._requests.popleft()
+            if len(chunk) == request.size_bytes and not is_new:
+                self._window.on_response(request.outstanding_bytes, now - request.sent_at)
+            else:
+                self._requests.clear()  # The later requests do not continue this chunk.
+                if len(chunk) < request.size_bytes:
+                    self._window = SnapshotWindow(len(chunk))  # The sender's chunks are smaller.
+        elif is_new:
+            self._requests.clear()
+        if self._offset == head.size_bytes:
+            self.complete = head
+        elif self.source is not None and not self._pipelines(self.source):
+            # An older sender ignores a request that follows its last response too soon.
+            self._request_at = now + self._timing.snapshot_pace_us

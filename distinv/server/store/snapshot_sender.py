@@ -1,0 +1,182 @@
+"""Serve snapshots of this server's store in chunks, without tracking each receiver's progress.
+
+A snapshot is created in a worker thread on the first request and kept for as long as requests
+continue. The log entries after it are kept too; otherwise the receiver would be behind again as
+soon as it had installed the snapshot.
+
+A small request causes a large response, and copying the store is expensive. Both chunks and new
+snapshots are therefore rate-limited, whatever position the receivers report.
+
+Servers take precedence over backups: a backup never takes the last place among the receivers, and
+does not replace a snapshot that a server may still need.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Protocol
+
+from distinv.config import Limits, Timing
+from distinv.entry import NodeId, SnapshotHead
+from distinv.server.store.snapshot_window import PIECES_PER_CHUNK, WINDOW_CHUNKS
+from distinv.wire.messages import SnapshotPart, SnapshotPull
+
+
+class SnapshotSource(Protocol):
+    """A finished copy of a store that can be read in chunks."""
+
+    @property
+    def head(self) -> SnapshotHead: ...
+    def read(self, offset: int, size: int) -> bytes: ...
+    def close(self) -> None: ...
+
+
+class SnapshotSender:
+    """Serves at most one snapshot at a time."""
+
+    def __init__(
+        self, make: Callable[[], Callable[[], SnapshotSource]], timing: Timing, limits: Limits
+    ):
+        """`make` is called on the event loop and returns a function. That function runs in a worker
+        thread and creates the snapshot.
+        """
+        self._make = make
+        self._timing = timing
+        self._limits = limits
+        self._snapshot: SnapshotSource | None = None
+        self._requested_at = 0
+        self._making = False
+        self._made_from = 0
+        self.wanted = False
+        """Whether a snapshot has been requested and its creation has not started yet."""
+        self._next_snapshot_at = 0
+        """Earliest time at which another snapshot may be started."""
+        self._in_use_until = 0
+        """Time until which a receiver is presumed to be fetching the current snapshot."""
+        self._server_needs_until = 0
+        """Time until which a server may resume the current snapshot, or need the later entries."""
+        self._busy_until: dict[NodeId, int] = {}
+        """Recently served receivers, each with the time at which its rate limit is fully reset."""
+        self.last_digest = b""
+        """Digest of the latest snapshot of the current store."""
+        self.problem = ""
+        """The reason why the last snapshot could not be created, for as long as one is wanted."""
+
+    def on_pull(
+        self,
+        receiver: NodeId,
+        pull: SnapshotPull,
+        *,
+        base: int,
+        applied: int,
+        now: int,
+        for_backup: bool = False,
+    ) -> SnapshotPart | None:
+        """Return the response to a chunk request, or None if it is rate-limited.
+
+        `base` is the index at which this server's log begins, and `applied` is the store's index.
+        """
+        snapshot, chunk_bytes = self._snapshot, self._limits.snapshot_chunk_bytes
+        size = min(pull.size or chunk_bytes, chunk_bytes)
+        continues = snapshot is not None and pull.digest == snapshot.head.digest
+        places = max(self._limits.snapshot_receivers - for_backup, 1)
+        if not self._may_serve(receiver, size, places, now, in_burst=continues and pull.size > 0):
+            return None
+        self._requested_at = now
+        if snapshot is not None and not self._serves(snapshot, pull, base):
+            # Let a transfer finish first, or frequent backups could restart it forever.
+            kept_until = max(self._in_use_until, self._server_needs_until if for_backup else 0)
+            in_use = now < kept_until and snapshot.head.position.index >= base
+            if pull.above < applied and now >= self._next_snapshot_at and not in_use:
+                self._drop()
+            snapshot = None
+        if snapshot is None:
+            self.wanted = self.wanted or (self._snapshot is None and pull.above < applied)
+            will_retry = self._making or now >= self._next_snapshot_at
+            return SnapshotPart(None, 0, b"", "" if will_retry else self.problem)
+        head = snapshot.head
+        offset = min(pull.offset, head.size_bytes) if continues else 0
+        self._in_use_until = now + self._timing.client_read_us
+        if not for_backup:
+            self._server_needs_until = now + self._timing.link_idle_us
+        return SnapshotPart(
+            head, offset, snapshot.read(offset, min(size, head.size_bytes - offset))
+        )
+
+    def _may_serve(
+        self, receiver: NodeId, size: int, places: int, now: int, *, in_burst: bool
+    ) -> bool:
+        """Apply the rate limit. With `in_burst`, a whole window of requests may arrive at once."""
+        # The receivers' clocks may run faster than ours.
+        pace_us = self._timing.snapshot_pace_us // 2
+        busy = self._busy_until = {each: at for each, at in self._busy_until.items() if at > now}
+        if receiver not in busy and len(busy) >= places:
+            return False
+        free_at = busy.get(receiver, now)
+        if free_at > now + (WINDOW_CHUNKS * pace_us if in_burst else 0):
+            return False
+        cost_us = pace_us * size // self._limits.snapshot_chunk_bytes
+        busy[receiver] = free_at + max(cost_us, pace_us // PIECES_PER_CHUNK)
+        return True
+
+    @property
+    def receivers(self) -> int:
+        """The number of recently served receivers."""
+        return len(self._busy_until)
+
+    def _serves(self, snapshot: SnapshotSource, pull: SnapshotPull, base: int) -> bool:
+        index = snapshot.head.position.index
+        return index >= base and index > pull.above
+
+    def _drop(self) -> None:
+        if self._snapshot is not None:
+            self._snapshot.close()
+        self._snapshot = None
+
+    def forget(self) -> None:
+        """Discard the snapshot, because the store has been replaced."""
+        self._drop()
+        self.wanted, self.last_digest = False, b""
+
+    def floor(self) -> int | None:
+        """Return the highest index that may be compacted, or None if there is no limit."""
+        if self._making:
+            return self._made_from
+        return None if self._snapshot is None else self._snapshot.head.position.index
+
+    def take_work(self, applied: int, now: int) -> Callable[[], SnapshotSource] | None:
+        """Return a function that creates a snapshot, or None if no snapshot is due.
+
+        The caller must run the function in a thread and then call `made` or `failed`. The snapshot
+        will include at least entry `applied`.
+        """
+        if not self.wanted or self._making or self._snapshot is not None:
+            return None
+        if now < self._next_snapshot_at:
+            return None
+        self.wanted, self._making, self._made_from = False, True, applied
+        self._next_snapshot_at = now + self._timing.snapshot_rest_us
+        return self._make()
+
+    def made(self, snapshot: SnapshotSource, now: int) -> None:
+        self._making, self.wanted, self.problem = False, False, ""
+        self._snapshot, self.last_digest = snapshot, snapshot.head.digest
+        self._requested_at = now
+        self._in_use_until, self._server_needs_until = now + self._timing.client_read_us, 0
+
+    def failed(self, problem: str = "", now: int = 0) -> None:
+        """Record a failure, and report it to receivers until the next attempt is due."""
+        self._next_snapshot_at = max(self._next_snapshot_at, now + self._timing.snapshot_rest_us)
+        self._making, self.wanted, self.problem = False, False, problem
+
+    def deadline(self) -> int | None:
+        if self._snapshot is None and not self.problem:
+            return None
+        return self._requested_at + self._timing.link_idle_us
+
+    def on_deadline(self, now: int) -> None:
+        """Discard the snapshot once it is no longer being requested."""
+        due = self.deadline()
+        if due is not None and now >= due:
+            self._drop()
+            self.problem = ""
