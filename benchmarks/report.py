@@ -17,8 +17,7 @@ from benchmarks.parts import PARTS, parts_of, show_part
 
 NO_PLOTS = "plots require matplotlib; run pip install -e '.[benchmarks]', then use --plot"
 MISSED_GOALS = (
-    'For the missed goals, "Where the time goes" in `docs/benchmarks.md` gives the profile and the '
-    "optimizations that were measured."
+    'For the missed goals, "Where the time goes" in `docs/run/benchmarks.md` gives the profile.'
 )
 TITLES = {
     "orders": "Orders compared with PostgreSQL",

@@ -1,6 +1,6 @@
 """Tests of the package's layering: each layer may import only the layers below it.
 
-`FORBIDDEN` defines the layers, and docs/architecture.md explains them.
+`FORBIDDEN` defines the layers, and docs/extend/architecture.md explains them.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The pitfalls come from papers, from other systems' source code, and from their bug reports. A test
 is written as `file::test`, a transcript as `name.txt`, and an injected bug that the simulator must
-detect as `bug name` (docs/verification.md).
+detect as `bug name` (docs/extend/contributing.md).
 """
 
 from __future__ import annotations

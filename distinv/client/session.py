@@ -4,7 +4,7 @@ A driver feeds in received datagrams and its users' calls. After every turn, it 
 from `flush` and delivers the results from `take_completions`. It calls `on_deadline` at the time
 that `deadline` returns. This module reads no clock, socket or global state.
 
-Every call ends exactly once, in one of three ways (see "Clients" in `docs/protocol.md`):
+Every call ends exactly once, in one of three ways (see "Clients" in `docs/extend/protocol.md`):
 
 - With a response.
 - With `Unavailable`, if it was never sent or every attempt was answered "not appended". The error

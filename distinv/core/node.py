@@ -7,7 +7,7 @@ injected `random.Random`, and durability is reported back as an event.
 
 Each ballot has an owner and each promise reports a log position, as in Viewstamped Replication
 Revisited (Liskov and Cowling 2012). The log rules are those of Raft (Ongaro and Ousterhout 2014).
-docs/protocol.md describes where it departs from these papers.
+docs/extend/protocol.md describes where it departs from these papers.
 """
 
 from __future__ import annotations

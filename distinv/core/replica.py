@@ -1,8 +1,8 @@
 """Consensus state that all roles share: the promised ballot, the voter sets and the commit rules.
 
 The roles change this state through the methods in this module. Each method preserves the invariants
-in docs/protocol.md. The methods `emit`, `hold` and `record` collect the outgoing messages and
-records.
+in docs/extend/protocol.md. The methods `emit`, `hold` and `record` collect the outgoing messages
+and records.
 """
 
 from __future__ import annotations

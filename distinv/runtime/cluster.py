@@ -351,7 +351,7 @@ class Cluster:
 
     @property
     def node_id(self) -> NodeId:
-        """This server's id. It changes if the cluster dissolves (see docs/operations.md)."""
+        """This server's id. It changes if the cluster dissolves (see docs/run/operations.md)."""
         return self._engine.self_id
 
     @property

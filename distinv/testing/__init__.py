@@ -1,4 +1,4 @@
-"""Test tools for plugin authors and application developers (see docs/testing.md).
+"""Test tools for plugin authors and application developers (see docs/use/frameworks.md).
 
 Use the conformance suites to test a plugin. Use `MemoryCluster` and `jumping_clock` to test an
 application. `simulate` works for both, and `ServerProcesses` starts real servers. pytest loads the

@@ -114,8 +114,7 @@ class IdentityConflict(_Message, frozen=True, tag=4):
     """How long the sender has been active in the cluster, or 0 if it is still starting up."""
 
 
-# --- duplicate cluster names (unordered, see `distinv.server.peers.dissolving`)
-# ---------------------
+# --- duplicate cluster names (unordered, see `distinv.server.peers.dissolving`) ---------------
 
 
 class ClusterProbe(_Message, frozen=True, tag=7):
@@ -783,8 +782,7 @@ class AdminRequest(_Message, frozen=True, tag=65):
     The values are "promote", "remove", "leave" (remove and stop), "transfer", "revoke", "allow",
     "revoked", "drop_key", "switch", "limits", "whoami", "check" and "backup". A "check" request can
     go to any server; see `distinv.server.admin.commit_checks`. So can "backup", whose answer is a
-    log
-    index (big-endian) that covers every acknowledged command.
+    log index (big-endian) that covers every acknowledged command.
     """
     server: Number
     """The target server. In a leadership transfer, 0 selects the best follower."""

@@ -1,7 +1,8 @@
 """The version table: each protocol, its store schema, and the features that it introduced.
 
 A released protocol never changes, so a new feature belongs to `NEWEST_PROTOCOL`. Operations state
-their version in their own declarations. "Versions" in docs/protocol.md describes each protocol.
+their version in their own declarations. "Versions" in docs/extend/protocol.md describes each
+protocol.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Prometheus alert rules. See docs/monitoring.md.
+# Prometheus alert rules. See docs/run/monitoring.md.
 groups:
   - name: distinv
     rules:

@@ -126,7 +126,7 @@ async def test_gauges_show_each_limit_that_is_set() -> None:
 
 @pytest.mark.anyio
 async def test_restarting_each_server_raises_a_full_limit() -> None:
-    """Follow "Changing a shared limit" in docs/configuration.md."""
+    """Follow "Changing a shared limit" in docs/reference/configuration.md."""
     async with MemoryCluster(config=limited(keys_max=1)) as shop, shop.client() as client:
         await client.put_item("MUG", idempotency_key="first")
         first, second = await shop.followers()
@@ -168,7 +168,7 @@ def test_option_sets_every_limit_and_the_last_value_counts() -> None:
     ("text", "said"),
     [
         ("key_max=5", "did you mean keys_max?"),
-        ("=5", "see docs/configuration.md"),
+        ("=5", "see docs/reference/configuration.md"),
         ("keys_max", "expected keys_max=VALUE"),
         ("keys_max=0", "inf for no limit"),
         ("keys_max=-1", "from 1 upward"),

@@ -1,4 +1,4 @@
-"""The invariants of docs/protocol.md, checked from outside the core."""
+"""The invariants of docs/extend/protocol.md, checked from outside the core."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The invariants of docs/protocol.md, each tested with a schedule designed to break it.
+"""The invariants of docs/extend/protocol.md, each tested with a schedule designed to break it.
 
 `InvariantChecker` checks the invariants in every core test. These tests drive each invariant into
 its corner case.

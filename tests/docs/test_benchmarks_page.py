@@ -27,7 +27,8 @@ def test_report_lists_every_peer_with_its_guarantees(
 
 def test_benchmarks_page_lists_every_postgresql_setting() -> None:
     documented = [
-        tuple(row.values()) for row in table(DOCS / "benchmarks.md", ("Setting", "Value", "Reason"))
+        tuple(row.values())
+        for row in table(DOCS / "run/benchmarks.md", ("Setting", "Value", "Reason"))
     ]
     assert documented == [
         (f"`{name}`", f"`{value}`", why) for name, (value, why) in SETTINGS.items()

@@ -88,7 +88,7 @@ WITH_INJECTED_BUG = [
 
 
 def test_console_commands_are_collected() -> None:
-    assert {each.path.name for each in COMMANDS} >= {"quickstart.md", "cli.md", "verification.md"}
+    assert {each.path.name for each in COMMANDS} >= {"quickstart.md", "cli.md", "contributing.md"}
     assert any(each.is_fuzzing for each in COMMANDS)
     assert any(each.path.name == "security.md" and "status" in each.words for each in COMMANDS)
     assert WITH_INJECTED_BUG

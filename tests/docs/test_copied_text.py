@@ -16,17 +16,17 @@ from distinv.sharedlog import relay
 def test_shared_log_page_lists_the_relay_rules() -> None:
     docstring = relay.__doc__ or ""
     rules = docstring[docstring.index("\n1. ") :]
-    assert rules in (DOCS / "shared-log.md").read_text("utf-8")
+    assert rules in (DOCS / "run/scaling.md").read_text("utf-8")
 
 
 def test_http_page_shows_the_nginx_configuration() -> None:
     configuration = (ROOT / "examples/deploy/nginx.conf").read_text("utf-8")
-    assert f"```nginx\n{configuration}```\n" in (DOCS / "http.md").read_text("utf-8")
+    assert f"```nginx\n{configuration}```\n" in (DOCS / "use/http.md").read_text("utf-8")
 
 
 def test_verification_page_shows_a_transcript() -> None:
     transcript = (ROOT / "tests/transcripts/matching-entries.txt").read_text("utf-8")
-    assert f"```text\n{transcript}```\n" in (DOCS / "verification.md").read_text("utf-8")
+    assert f"```text\n{transcript}```\n" in (DOCS / "extend/contributing.md").read_text("utf-8")
 
 
 # --- plugin interfaces ----------------------------------------------------------------------------
@@ -77,7 +77,9 @@ def test_plugins_page_shows_the_same_signatures_as_the_source_code(name: str) ->
     exported = [vars(module).get(each) for each in vars(module).get("__all__", ())]
     source = "\n".join(map(inspect.getsource, [module, *filter(inspect.isclass, exported)]))
     page = "\n".join(
-        block.text for block in blocks(DOCS / "plugins.md") if block.mark == f"interface {name}"
+        block.text
+        for block in blocks(DOCS / "extend/plugins.md")
+        if block.mark == f"interface {name}"
     )
     assert page
     assert signatures(ast.parse(page).body) == signatures(ast.parse(source).body)

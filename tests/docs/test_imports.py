@@ -8,7 +8,7 @@ from pkgutil import resolve_name
 import pytest
 from documents import DOCS
 
-PAGES = [DOCS.parent / "README.md", *sorted(DOCS.glob("*.md"))]
+PAGES = [DOCS.parent / "README.md", *sorted(DOCS.rglob("*.md"))]
 _NAMED = re.compile(r"(?:`|:: |from |import )(distinv(?:\.\w+)+)\b(?!\.\w)")
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("distinv", "tests", "tools", "benchmarks", "examples")
 SOURCES = [path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py")]
-SOURCES += [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
+SOURCES += [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
 NAMED = re.compile(r"`((?:\w+/)+\w+\.py)`")
 
 

@@ -37,7 +37,7 @@ def code(cell: str) -> str:
 
 
 def test_message_table_lists_every_message() -> None:
-    rows = table(DOCS / "protocol.md", ("Tag", "Message", "Ordered", "Direction", "Purpose"))
+    rows = table(DOCS / "extend/protocol.md", ("Tag", "Message", "Ordered", "Direction", "Purpose"))
     documented = [(int(row["Tag"]), code(row["Message"]), row["Ordered"] == "yes") for row in rows]
     in_source = sorted(
         (message.__struct_config__.tag, message.__name__, message in messages.ORDERED)
@@ -58,7 +58,7 @@ def test_message_table_lists_every_message() -> None:
 )
 def test_tag_tables_list_every_struct(headings: tuple[str, ...], union: object) -> None:
     documented: list[tuple[int, str]] = []
-    for row in table(DOCS / "protocol.md", headings):
+    for row in table(DOCS / "extend/protocol.md", headings):
         tags = [int(tag) for tag in re.findall(r"\d+", row[headings[0]])]
         names = re.findall(r"\w+", row[headings[1]])
         documented += zip(range(tags[0], tags[-1] + 1), names, strict=True)
@@ -67,20 +67,20 @@ def test_tag_tables_list_every_struct(headings: tuple[str, ...], union: object) 
 
 
 def test_schema_table_lists_every_table() -> None:
-    rows = table(DOCS / "storage.md", ("Table", "Since", "Content"))
+    rows = table(DOCS / "extend/storage.md", ("Table", "Since", "Content"))
     documented = [name for row in rows for name in re.findall(r"\w+", row["Table"])]
     in_source = re.findall(r"CREATE TABLE (\w+)", inspect.getsource(schema))
     assert sorted(documented) == sorted(in_source)
 
 
 def test_header_table_adds_up_to_the_header_size() -> None:
-    rows = table(DOCS / "delivery.md", ("Bytes", "Field", "Meaning"))
+    rows = table(DOCS / "extend/protocol.md", ("Bytes", "Field", "Meaning"))
     assert sum(int(row["Bytes"]) for row in rows) == frame.HEADER_BYTES
     assert len(rows) == len(frame.Header._fields) + 2  # magic and version
 
 
 def test_chunk_table_lists_every_chunk() -> None:
-    rows = table(DOCS / "delivery.md", ("Type", "Chunk", "Content"))
+    rows = table(DOCS / "extend/protocol.md", ("Type", "Chunk", "Content"))
     chunks = [chunk.__name__ for chunk in get_args(frame.Chunk)]
     assert [row["Chunk"] for row in rows] == chunks
     assert [int(row["Type"]) for row in rows] == list(range(1, len(chunks) + 1))
@@ -88,11 +88,11 @@ def test_chunk_table_lists_every_chunk() -> None:
 
 def test_reasons_for_not_appending_are_documented() -> None:
     """The manual names exactly the reasons that the source sends in `RequestNotAppended`."""
-    text = (DOCS / "protocol.md").read_text("utf-8")
+    text = (DOCS / "extend/protocol.md").read_text("utf-8")
     server = "".join(
         path.read_text("utf-8")
         for folder in ("server", "core")
-        for path in sorted((Path(distinv.__file__).parent / folder).glob("*.py"))
+        for path in sorted((Path(distinv.__file__).parent / folder).rglob("*.py"))
     )
     for reason in ("no_leader", "not_leader", "no_quorum", "overloaded", "gap", "invalid_request"):
         sent = f'"{reason}"' in server
@@ -122,7 +122,7 @@ def test_every_hook_is_documented_with_its_exact_signature() -> None:
 
 def test_return_type_of_hooks_is_documented() -> None:
     (alias,) = re.findall(r"^Named: TypeAlias = (.*)$", inspect.getsource(hookspecs), re.MULTILINE)
-    assert f"`Named[Factory]` is `{alias}`" in (DOCS / "plugins.md").read_text("utf-8")
+    assert f"`Named[Factory]` is `{alias}`" in (DOCS / "extend/plugins.md").read_text("utf-8")
 
 
 # --- configuration ----------------------------------------------------------------------------
@@ -131,7 +131,7 @@ SETTINGS = re.compile(r"^```\{settings\} (\w+)\n(.*?)^```$", re.MULTILINE | re.D
 
 
 def test_every_setting_has_a_value_and_one_reason() -> None:
-    documented = dict(SETTINGS.findall((DOCS / "configuration.md").read_text("utf-8")))
+    documented = dict(SETTINGS.findall((DOCS / "reference/configuration.md").read_text("utf-8")))
     assert documented.keys() == {"Timing", "SharedLimits", "Limits", "Network", "FaultSettings"}
     for name, body in documented.items():
         reasons = from_source.reasons_of(body.splitlines())
@@ -174,7 +174,7 @@ def test_settings_are_shown_in_readable_units() -> None:
 
 
 def test_every_command_is_documented_with_its_options() -> None:
-    text = (DOCS / "cli.md").read_text("utf-8")
+    text = (DOCS / "reference/cli.md").read_text("utf-8")
     documented = re.findall(r"^### `distinv (\S+)`$", text, re.MULTILINE)
     assert sorted(documented) == sorted(from_source.command_parsers())
     tables = re.findall(r"^```\{command-options\} (\S+)$", text, re.MULTILINE)
@@ -186,7 +186,7 @@ def test_every_command_is_documented_with_its_options() -> None:
 
 
 def test_error_table_lists_every_error() -> None:
-    rows = table(DOCS / "inventory.md", ("Error", "Code", "Retryable", "Meaning"))
+    rows = table(DOCS / "use/inventory.md", ("Error", "Code", "Retryable", "Meaning"))
     documented = {code(row["Error"]): (code(row["Code"]), row["Retryable"]) for row in rows}
     in_source = {
         name: (kind.code, "yes" if kind.retryable else "no")
@@ -198,7 +198,7 @@ def test_error_table_lists_every_error() -> None:
 
 def test_file_kind_table_lists_every_kind_with_its_columns() -> None:
     required, optional = "Required columns", "Optional columns"
-    rows = table(DOCS / "files.md", ("Kind", required, optional, "Effect of a row"))
+    rows = table(DOCS / "use/files.md", ("Kind", required, optional, "Effect of a row"))
     documented = {
         code(row["Kind"]): (code(row[required]), sorted(code(row[optional]).split()))
         for row in rows
@@ -211,7 +211,7 @@ def test_file_kind_table_lists_every_kind_with_its_columns() -> None:
 
 
 def test_every_public_name_is_in_the_reference() -> None:
-    text = (DOCS / "api.md").read_text("utf-8")
+    text = (DOCS / "reference/api.md").read_text("utf-8")
     documented = set(re.findall(r"^\.\. auto\w+:: distinv\.(\w+)$", text, re.MULTILINE))
     in_tables = {name for name in distinv.__all__ if hasattr(errors, name)}
     assert "automodule:: distinv.errors" in text
@@ -223,7 +223,7 @@ def sphinx_reference(tmp_path_factory: pytest.TempPathFactory) -> str:
     """Return the API reference, rendered by Sphinx as one line of text."""
     pytest.importorskip("sphinx")
     source = tmp_path_factory.mktemp("reference")
-    shutil.copy(DOCS / "api.md", source / "index.md")
+    shutil.copy(DOCS / "reference/api.md", source / "index.md")
     build = [sys.executable, "-m", "sphinx", "-Q", "-b", "text", "-c", DOCS, source, source / "out"]
     subprocess.run(build, check=True)
     return " ".join((source / "out" / "index.txt").read_text("utf-8").split())
@@ -246,7 +246,7 @@ def test_sphinx_shows_each_derived_method_once_with_its_signature(sphinx_referen
 
 
 def test_reference_lists_every_client_method_once() -> None:
-    text = (DOCS / "api.md").read_text("utf-8")
+    text = (DOCS / "reference/api.md").read_text("utf-8")
     listed = re.findall(r"^\.\. auto\w+:: distinv\.InventoryClient\.(\w+)$", text, re.MULTILINE)
     current = [
         name

@@ -27,7 +27,7 @@ class Cancelled(BaseException):
 
 @cache
 def guide(name):
-    (block,) = [each for each in blocks(DOCS / "howto.md") if f"\ndef {name}(" in each.text]
+    (block,) = [each for each in blocks(DOCS / "use/howto.md") if f"\ndef {name}(" in each.text]
     return block.execute()[name]
 
 

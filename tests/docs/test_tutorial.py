@@ -22,7 +22,7 @@ from distinv.config import lan
 from distinv.testing.ports import free_port
 from distinv.testing.server_process import TIMEOUT_S, wait_until
 
-PAGE = DOCS / "tutorial.md"
+PAGE = DOCS / "start/tutorial.md"
 _BLOCK = re.compile(
     r"(?:^<!-- (?P<mark>.*?) -->\n)?^```(?P<language>\w+)\n(?P<text>.*?)^```$",
     re.MULTILINE | re.DOTALL,

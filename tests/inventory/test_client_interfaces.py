@@ -1,4 +1,4 @@
-"""The async client, sync client and store all have the methods that docs/inventory.md lists."""
+"""The async client, sync client and store all have the methods that docs/use/inventory.md lists."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from distinv.api.calls import CommandOptions
 from distinv.api.methods import AsyncInventory
 from distinv.api.query_builders import ReadOptions
 
-PAGE = Path(__file__).parents[2] / "docs" / "inventory.md"
+PAGE = Path(__file__).parents[2] / "docs" / "use/inventory.md"
 _BLOCK = re.compile(r"^<!-- test: interface -->\n```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _METHOD = re.compile(r"^(\w+)\((.*?)\) -> ([^\n]+)$", re.MULTILINE | re.DOTALL)
 

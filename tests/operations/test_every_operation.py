@@ -40,7 +40,7 @@ COMMANDS = [name for name in calls.BUILDERS if name not in ("execute", "set_reor
 """`set_thresholds` covers `set_reorder_point`, which it calls."""
 ROUTES = {each.name: each for each in OPERATIONS}
 LOCATIONS = ["main", "back", "hidden"]
-MANUAL = Path(__file__).parents[2] / "docs" / "inventory.md"
+MANUAL = Path(__file__).parents[2] / "docs" / "use/inventory.md"
 
 every_command = pytest.mark.parametrize("name", COMMANDS)
 
@@ -273,7 +273,7 @@ def test_documentation_lists_each_operation_correctly(name):
     route = route_of(name)
     across = operation.across.name.lower().replace("_", " ")
     row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
-    assert row in MANUAL.read_text("utf-8").splitlines(), f"docs/inventory.md lacks: {row}"
+    assert row in MANUAL.read_text("utf-8").splitlines(), f"docs/use/inventory.md lacks: {row}"
 
 
 # --- other interfaces -----------------------------------------------------------------------------

@@ -148,7 +148,7 @@ def test_nothing_is_declared_under_a_released_protocol_that_lacks_it(protocol: i
 
 
 def test_contributor_guide_declares_an_unreleased_protocol() -> None:
-    guide = (HERE.parents[1] / "docs/contributing.md").read_text("utf-8")
+    guide = (HERE.parents[1] / "docs/extend/contributing.md").read_text("utf-8")
     assert f"@operation(since={LAST + 1}," in "".join(guide.split())
 
 

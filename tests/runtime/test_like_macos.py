@@ -1,4 +1,4 @@
-"""Servers on an imitation of macOS. docs/limits.md lists what the imitation leaves out."""
+"""Servers on an imitation of macOS. docs/start/limits.md lists what the imitation leaves out."""
 
 from __future__ import annotations
 

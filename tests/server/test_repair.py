@@ -1,4 +1,4 @@
-"""Servers compare their states, and replace a damaged or outvoted store (`server/store/repair.py`)."""
+"""Servers compare their states, and replace a damaged or outvoted store."""
 
 from __future__ import annotations
 

@@ -376,7 +376,7 @@ GIVEN: dict[str, list[dict[str, object]]] = {
 
 @pytest.mark.parametrize("name", PROPERTIES)
 def test_election_in_the_manual_passes_the_suite(name: str) -> None:
-    text = (ROOT / "docs" / "plugins.md").read_text("utf-8")
+    text = (ROOT / "docs" / "extend/plugins.md").read_text("utf-8")
     (block,) = re.findall(r"^<!-- test: election .*? -->\n```python\n(.*?)^```$", text, re.M | re.S)
     defined: dict[str, Any] = {"__name__": "__document__"}
     exec(compile(block, "plugins.md", "exec"), defined)

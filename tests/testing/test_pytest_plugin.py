@@ -31,7 +31,7 @@ from distinv.testing.cluster import CutNetwork, quick
 from distinv.transport.api import TransportContext
 
 ROOT = Path(__file__).parents[2]
-DOCUMENT = ROOT / "docs" / "testing.md"
+DOCUMENT = ROOT / "docs" / "use/frameworks.md"
 
 pytestmark = pytest.mark.anyio
 
@@ -351,7 +351,7 @@ def test_every_export_of_the_testing_package_exists_and_is_documented() -> None:
     for name in testing.__all__:
         assert getattr(testing, name) is not None
         assert name in dir(testing)
-        assert re.search(rf"\b{name}\b", text), f"{name} is not in docs/testing.md"
+        assert re.search(rf"\b{name}\b", text), f"{name} is not in docs/use/frameworks.md"
     assert testing.__all__ == sorted(set(testing.__all__))
     with pytest.raises(AttributeError, match="has no attribute 'Suite'"):
         testing.Suite  # noqa: B018

@@ -24,7 +24,8 @@ def add_to(commands: Commands) -> None:
         "limits",
         help="show or change the shared limits of a running cluster",
         description="Show the shared limits, or change some on every server without a restart. A "
-        "change overrides the servers' own options from then on. See docs/configuration.md.",
+        "change overrides the servers' own options from then on. "
+        "See docs/reference/configuration.md.",
     )
     parser.add_argument(
         "changes", metavar="NAME=VALUE", type=_limit, nargs="*", help="a whole number, or inf"
@@ -53,7 +54,8 @@ def add_limits(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         help="set a limit to a whole number or to inf, as in reservations_max=500000; can be "
-        "repeated. An omitted shared limit keeps its stored value (see docs/configuration.md)",
+        "repeated. An omitted shared limit keeps its stored value "
+        "(see docs/reference/configuration.md)",
     )
 
 
@@ -75,7 +77,11 @@ def _limit(text: str) -> tuple[str, int]:
     name, _, written = text.partition("=")
     if name not in (names := fields_dict(Limits).keys() - {"_given"}):
         near = get_close_matches(name.lower(), names, 1)
-        hint = f"did you mean {near[0]}?" if near else "see docs/configuration.md for the names"
+        hint = (
+            f"did you mean {near[0]}?"
+            if near
+            else "see docs/reference/configuration.md for the names"
+        )
         raise argparse.ArgumentTypeError(f"there is no limit {name!r}; {hint}")
     try:
         value = NUMBER_MAX if written == "inf" else min(int(written), NUMBER_MAX)

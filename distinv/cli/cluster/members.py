@@ -37,7 +37,7 @@ POLL_S = 0.05
 def add_to(commands: Commands) -> None:
     for name, text, description in _MEMBERSHIP_COMMANDS:
         parser = commands.add_parser(
-            name, help=text, description=f"{description} See docs/operations.md."
+            name, help=text, description=f"{description} See docs/run/operations.md."
         )
         parser.add_argument("server", metavar="SERVER", help="server name or hexadecimal id")
         if name != "promote":

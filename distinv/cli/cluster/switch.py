@@ -26,7 +26,7 @@ def add_to(commands: Commands) -> None:
         help="change the election or multicast of a running cluster",
         description="Change the election, the multicast or both on every server, without a "
         "restart. The choice overrides the servers' own options from then on. See "
-        "docs/operations.md.",
+        "docs/run/operations.md.",
     )
     parser.add_argument(
         "--election", metavar="NAME", help="bully, ring or a plugin (default: unchanged)"

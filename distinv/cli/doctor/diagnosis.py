@@ -482,7 +482,7 @@ def _duplicate_clusters(cluster: str, cluster_id: int, seen: Observations) -> li
     return [
         bad(
             f"another cluster is also named {cluster!r}{which}: {_list(servers)}. The two will "
-            'never merge; see "Duplicate cluster names" in docs/operations.md'
+            'never merge; see "Duplicate cluster names" in docs/run/operations.md'
         )
         for which, servers in sorted(others.items())
     ]
@@ -495,7 +495,7 @@ def _other_limits(replies: Sequence[StatusReply]) -> list[Finding]:
     return [
         bad(
             f"{each}. Configure the same limits on all servers, and restart any server that you "
-            "changed, or set the limit with `distinv limits`; see docs/configuration.md"
+            "changed, or set the limit with `distinv limits`; see docs/reference/configuration.md"
         )
         for each in other_limits(newest, replies)
     ]
@@ -537,7 +537,7 @@ def _duplicates(seen: Observations) -> list[Finding]:
         bad(
             f"{each}. Was a data directory copied? The newer process stops as soon as the two "
             'processes can reach each other. If this persists, stop one of them (see "Copied '
-            'data directory" in docs/operations.md)'
+            'data directory" in docs/run/operations.md)'
         )
         for each in found
     ]

@@ -1,4 +1,4 @@
-"""The checksum over a whole backup or archive. docs/storage.md describes the format.
+"""The checksum over a whole backup or archive. docs/extend/storage.md describes the format.
 
 The checksum is in unused bytes of SQLite's header, so the file stays an ordinary database. Its
 marker is a special value in both copies of SQLite's change counter. Damage to one copy leaves the

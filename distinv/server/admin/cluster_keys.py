@@ -1,7 +1,6 @@
 """The server's part in rotating the cluster key without downtime.
 
-The client checks whether a step would lock out a client or server
-(`distinv.client.admin.key_change`).
+The client checks whether a step would lock out a client or server (`client/admin/key_change.py`).
 The server rejects a step only if the step would make the server itself unable to run.
 
 The log records each dropped key. Once a server has applied that record, it accepts nothing that is

@@ -1,4 +1,4 @@
-"""Conformance suites that plugin authors run against their plugins (docs/testing.md).
+"""Conformance suites that plugin authors run against their plugins (docs/use/frameworks.md).
 
 Each extension point has one suite, a pytest class. Call its `of` method to test a factory::
 

@@ -338,8 +338,8 @@ class ElectionSuite(DeterministicSuite):
     def test_clusters_under_faults_are_safe_and_live(self, seed: int) -> None:
         """Simulated clusters that use the plugin stay safe and make progress.
 
-        The simulator (docs/verification.md) crashes servers, drops datagrams and partitions the
-        network. Once all faults are healed, every client call must complete.
+        The simulator crashes servers, drops datagrams and partitions the network. Once all faults
+        are healed, every client call must complete.
         """
         outcome = simulate(seed, election=self.factory)
         assert outcome.failure == "", f"seed {seed}: {outcome.failure}; {outcome.plan.describe()}"

@@ -1,4 +1,4 @@
-"""Command line of the fuzzer, `python -m distinv.testing.fuzzing` (docs/verification.md)."""
+"""Command line of the fuzzer, `python -m distinv.testing.fuzzing` (docs/extend/contributing.md)."""
 
 from __future__ import annotations
 

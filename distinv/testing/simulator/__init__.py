@@ -1,4 +1,4 @@
-"""Deterministic simulation of clusters and their clients in virtual time (docs/verification.md).
+"""Deterministic simulation of clusters and their clients in virtual time.
 
 The main modules are:
 

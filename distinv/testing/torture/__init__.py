@@ -1,6 +1,6 @@
 """Jepsen-style fault injection on real server processes, and a checker for the client histories.
 
-See docs/verification.md. From the bottom up:
+See docs/extend/contributing.md. From the bottom up:
 
 - `history`: the record of client calls, stored as JSON Lines
 - `evidence` and `checker`: validation of a history

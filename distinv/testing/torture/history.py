@@ -1,6 +1,6 @@
 """The history of client requests and responses, stored as JSON Lines with one `Call` per line.
 
-The format is documented in docs/verification.md, so that other checkers can read it.
+The format is documented in docs/extend/contributing.md, so that other checkers can read it.
 """
 
 from __future__ import annotations
