@@ -14,8 +14,9 @@ from random import Random
 from tempfile import TemporaryDirectory
 
 from distinv import InventoryStore, StorageError
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.ledger_archive import archive_store, read_ledger
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 
 PAGE_BYTES = 4_096

@@ -22,7 +22,7 @@ from benchmarks.damaged_store import Shop
 from distinv import Cluster, InventoryClient, StorageError
 from distinv.api import query_builders as queries
 from distinv.config import SECOND
-from distinv.runtime.maintenance.backup import restore
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.testing.cluster import quick
 from distinv.transport.memory import MemoryNetwork

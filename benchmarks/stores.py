@@ -24,7 +24,7 @@ from distinv._util.entropy import random_id
 from distinv.api.calls import Call
 from distinv.entry import NO_BALLOT, ClusterId, EntryKind, NodeId, Voter, VoterSet, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
-from distinv.runtime.maintenance.restore import first_records
+from distinv.runtime.maintenance.new_cluster import first_records
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import StorageContext
 from distinv.storage.journal import journal_storage

@@ -10,7 +10,8 @@ from command_line import CommandLine
 
 from distinv import InventoryStore
 from distinv._util import progress
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 
 

@@ -171,7 +171,7 @@ def test_only_the_output_module_prints() -> None:
     folder = Path(command.__file__).parent
     printing = {
         path.name
-        for path in folder.glob("*.py")
+        for path in folder.rglob("*.py")
         for node in ast.walk(ast.parse(path.read_text("utf-8")))
         if isinstance(node, ast.Name) and node.id == "print"
     }

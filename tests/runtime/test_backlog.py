@@ -17,7 +17,8 @@ from distinv.cli.main import main
 from distinv.errors import OutcomeUnknown, StorageError
 from distinv.runtime.applied import read_mark
 from distinv.runtime.maintenance import backlog
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick

@@ -17,8 +17,9 @@ from cluster_kit import DEADLINE_S, MemoryCluster, real_time, running
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import inspect, recover
+from distinv.runtime.maintenance.restore import restore
 
 pytestmark = pytest.mark.anyio
 

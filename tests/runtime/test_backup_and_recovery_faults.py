@@ -17,8 +17,9 @@ from cluster_kit import MemoryCluster, running
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database import check, snapshot
 from distinv.runtime.maintenance import backup as module
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import inspect, recover
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 from distinv.storage.api import Recovered
 from distinv.storage.files import Files

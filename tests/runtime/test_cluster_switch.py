@@ -16,8 +16,9 @@ from distinv.election.api import ElectionFactory
 from distinv.election.ring import Ring
 from distinv.entry import NodeId
 from distinv.plugins.hookspecs import hookimpl
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
+from distinv.runtime.maintenance.restore import restore
 from distinv.server.admin.switch_requests import SwitchRequests
 from distinv.transport.api import Address
 from distinv.transport.memory import MemoryTransport

@@ -28,8 +28,8 @@ from distinv.api.backend import backend_of
 from distinv.credentials import Claims, make_claims
 from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.snapshot import SnapshotBytes
-from distinv.runtime.maintenance.backup import restore
 from distinv.runtime.maintenance.download import download_backup
+from distinv.runtime.maintenance.restore import restore
 from distinv.server.admin import control
 from distinv.server.store.snapshot_sender import SnapshotSender
 from distinv.sharedlog.memory import MemoryLogService

@@ -13,8 +13,9 @@ from benchmarks.damaged_files import PAGE_BYTES, READERS, answer, make_files, me
 from distinv import InventoryStore, StorageError
 from distinv.cli.main import main
 from distinv.inventory.database.file_checksum import verify_checksum, write_checksum
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.ledger_archive import archive_store, read_ledger
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 
 

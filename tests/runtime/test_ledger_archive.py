@@ -28,9 +28,9 @@ from distinv.config import SECOND, Limits
 from distinv.credentials import make_claims
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.state.horizon import NEVER
-from distinv.runtime.maintenance.backup import restore
 from distinv.runtime.maintenance.download import download_backup
 from distinv.runtime.maintenance.ledger_archive import archive_cluster, archive_store, read_ledger
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster

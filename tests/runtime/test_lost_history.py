@@ -28,8 +28,9 @@ from distinv.cli.doctor.diagnosis import diagnose
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.state.numbering import count_back, is_lost, with_skip
 from distinv.runtime import driver
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 from distinv.server.clients.histories import Histories
 from distinv.sharedlog.memory import MemoryLogService

@@ -15,8 +15,9 @@ from cluster_kit import MemoryCluster, running
 from distinv import InventoryStore
 from distinv.errors import ConfigError
 from distinv.runtime.maintenance import recovery
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.ownership import inherit_owner
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 
 pytestmark = [pytest.mark.anyio, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]

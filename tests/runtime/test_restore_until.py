@@ -23,7 +23,7 @@ from distinv.inventory.protocol.commands import Archive, Command
 from distinv.inventory.protocol.history import fingerprint
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import datetime_of
-from distinv.runtime.maintenance.backup import restore
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import verify
 from distinv.testing.reference.model import OPENING, ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS, Draw
@@ -253,7 +253,7 @@ KILLED = """
 import os, signal, sys
 from pathlib import Path
 from distinv._util.progress import reporting_to
-from distinv.runtime.maintenance.backup import restore
+from distinv.runtime.maintenance.restore import restore
 
 with reporting_to(lambda phase, *_: phase == sys.argv[1] and os.kill(os.getpid(), signal.SIGKILL)):
     restore(Path("backup"), Path("node"), cluster_name="shop", until=4)

@@ -16,9 +16,10 @@ from benchmarks.damaged_store import Shop, append, run
 from distinv import InventoryStore, calls, errors
 from distinv.cli.main import main
 from distinv.inventory.apply.machine import StateMachine
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.ledger_archive import archive_store
 from distinv.runtime.maintenance.recovery import recover
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.salvage import salvage
 from distinv.runtime.maintenance.verification import verify
 from distinv.testing.cluster import quick

@@ -10,8 +10,9 @@ from attrs import evolve
 from distinv import InvalidRequest, InventoryStore
 from distinv.config import Limits
 from distinv.runtime import driver, startup
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import recover
+from distinv.runtime.maintenance.restore import restore
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import quick

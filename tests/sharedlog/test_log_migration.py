@@ -16,8 +16,9 @@ from distinv import (
 )
 from distinv.discovery.shared_log import LogDiscovery
 from distinv.plugins.manager import Plugins
-from distinv.runtime.maintenance.backup import back_up, restore
+from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.new_log import recover_to_log, restore_to_log
+from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick

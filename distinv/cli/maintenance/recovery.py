@@ -26,7 +26,7 @@ from distinv.cli.times import seq_or_time
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
-    from distinv.runtime.maintenance.restore import BackupInfo
+    from distinv.runtime.maintenance.stores import BackupInfo
 
 _WARNING = (
     "Recover only if a majority of the servers is permanently lost. Cluster {name} will "
@@ -148,8 +148,8 @@ def _back_up(options: argparse.Namespace) -> int:
 
 
 def _restore(options: argparse.Namespace) -> int:
-    from distinv.runtime.maintenance.backup import restore
     from distinv.runtime.maintenance.new_log import restore_to_log
+    from distinv.runtime.maintenance.restore import restore
 
     if (options.data is None) == (options.log is None):
         raise ConfigError("exactly one of --data DIR and --log URL is required")

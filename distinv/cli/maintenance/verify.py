@@ -39,7 +39,7 @@ def add_to(commands: Commands) -> None:
 
 
 def _verify(options: argparse.Namespace) -> int:
-    from distinv.runtime.maintenance.restore import DAMAGE_ADVICE
+    from distinv.runtime.maintenance.stores import DAMAGE_ADVICE
     from distinv.runtime.maintenance.verification import compare_with_log, verify
 
     with showing_progress():

@@ -18,7 +18,7 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.contents import StoreState, read_state
 from distinv.runtime.applied import Mark, has_writer, read_mark
-from distinv.runtime.maintenance.restore import read_with
+from distinv.runtime.maintenance.stores import read_with
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.tail import Tail, read_tail
 

@@ -21,7 +21,6 @@ from attrs import evolve
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Alarm
 from distinv._util.progress import report
-from distinv._util.scratch import scratch_dir
 from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.config import SECOND
@@ -35,11 +34,13 @@ from distinv.errors import (
     Unavailable,
     VersionMismatch,
 )
-from distinv.inventory.database.file import start_writeback, sync_file
-from distinv.inventory.database.file_checksum import write_checksum
+from distinv.inventory.database.file import start_writeback
 from distinv.inventory.database.snapshot import verify_snapshot
-from distinv.runtime.maintenance.backup import check_target, publish
-from distinv.runtime.maintenance.restore import (
+from distinv.runtime.maintenance.copies import (
+    publish,
+    staging,
+)
+from distinv.runtime.maintenance.stores import (
     BackupInfo,
     first_problem,
     read_with,
@@ -80,13 +81,11 @@ async def download_backup(
         Unavailable: The cluster has no quorum, or its servers stopped answering.
         VersionMismatch: The servers are too old.
     """
-    with reporting_os_errors(path):
-        parent = check_target(path)
-        with scratch_dir(parent) as folder:
-            download = _Download(client, _Sink(folder / "backup", path), timeout)
-            with download.listening():
-                info = await download.run()
-            publish(info.path, path)
+    with reporting_os_errors(path), staging(path) as copy:
+        download = _Download(client, _Sink(copy, path), timeout)
+        with download.listening():
+            info = await download.run()
+        await anyio.to_thread.run_sync(publish, copy, path)
     return evolve(info, path=path)
 
 
@@ -253,7 +252,4 @@ class _Download:
         if problem is not None:
             self._sink.discard()
             raise _SenderFailed(f"sent an unusable copy ({problem})")
-        info = summarize(path)
-        write_checksum(path)
-        sync_file(path)
-        return info
+        return summarize(path)

@@ -23,7 +23,6 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from distinv._util.progress import report
-from distinv._util.scratch import scratch_dir
 from distinv.api import query_builders
 from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend, backend_of
@@ -42,9 +41,8 @@ from distinv.inventory.database.contents import (
     write_state,
 )
 from distinv.inventory.database.file import sync_directory, sync_file
-from distinv.inventory.database.file_checksum import verify_checksum, write_checksum
+from distinv.inventory.database.file_checksum import verify_checksum
 from distinv.inventory.database.schema import open_second
-from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.commands import Archive, Metadata
 from distinv.inventory.protocol.history import Record, fingerprint
 from distinv.inventory.protocol.queries import LedgerQuery
@@ -56,9 +54,13 @@ from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.inventory.state.moments import check_not_a_date
 from distinv.inventory.state.tables import Tables
 from distinv.model import LedgerEntry, Page, datetime_of
-from distinv.runtime.maintenance.backup import check_target, publish
+from distinv.runtime.maintenance.copies import (
+    copy_in_use,
+    publish,
+    staging,
+)
 from distinv.runtime.maintenance.download import download_backup
-from distinv.runtime.maintenance.restore import check_file, read_with, reporting_os_errors
+from distinv.runtime.maintenance.stores import check_file, read_with, reporting_os_errors
 from distinv.wire.shared_limits import with_shared_limits
 
 _POLL_S = 0.01
@@ -109,7 +111,7 @@ def archive_store(
     """
 
     async def save(copy: Path) -> None:
-        copy_store(store, copy)
+        copy_in_use(store, copy)
         check_file(copy, store, "no history was removed")
 
     state = _state_of(store)
@@ -140,14 +142,13 @@ async def _archive(
         if os.path.lexists(path):
             last = await backend.run_blocking(lambda: _resume(path, before))
         else:
-            with scratch_dir(check_target(path)) as folder:
-                copy = folder / "archive"
+            with staging(path) as copy:
                 await save(copy)
                 if (found := _last_before(copy, before)) is None:
                     return None
                 _check_age(found, _state_of(copy))
                 await backend.run_blocking(lambda: _mark_as_archive(copy, found.seq + 1))
-                publish(copy, path)
+                await backend.run_blocking(lambda: publish(copy, path))
                 last = found
     note = f"up to seq {last.seq}, in {path.name!a}"[: LIMITS.note_chars]
     operation = Archive(
@@ -212,7 +213,7 @@ def _state_of(path: Path) -> StoreState:
 
 
 def _mark_as_archive(copy: Path, before: int) -> None:
-    """Mark and sync the file. A live store or a rotating backup must never pass for an archive."""
+    """Mark the file. A live store or a rotating backup must never pass for an archive."""
     try:
         with closing(open_second(str(copy))) as database:
             state = replace(read_state(database), archived_before=before)
@@ -220,9 +221,6 @@ def _mark_as_archive(copy: Path, before: int) -> None:
             database.execute("PRAGMA journal_mode = DELETE")  # The data must not stay in a log.
     except sqlite3.Error as error:
         raise StorageError(f"the archive cannot be written: {error}") from error
-    write_checksum(copy)
-    report("writing to disk")
-    sync_file(copy)
 
 
 def read_ledger(path: Path, limit: int, **filters: Any) -> Page[LedgerEntry]:

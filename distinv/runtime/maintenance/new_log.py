@@ -20,13 +20,9 @@ from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.inventory.database.snapshot import Snapshot, write_snapshot
 from distinv.plugins.manager import Plugins
+from distinv.runtime.maintenance.new_cluster import copy_for_cluster, name_for
 from distinv.runtime.maintenance.recovery import copy_everything
-from distinv.runtime.maintenance.restore import (
-    BackupInfo,
-    copy_for_cluster,
-    name_for,
-    reporting_os_errors,
-)
+from distinv.runtime.maintenance.stores import BackupInfo, reporting_os_errors
 from distinv.sharedlog import records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogFactory, SharedLog
 
@@ -42,7 +38,7 @@ async def restore_to_log(
 ) -> BackupInfo:
     """Create the shared log `log` from a backup or from the file of an `InventoryStore`.
 
-    For `keep_numbers` and `until`, see `backup.restore`.
+    For `keep_numbers` and `until`, see `restore.restore`.
 
     Raises:
         ConfigError: The log already exists, or the backup does not.

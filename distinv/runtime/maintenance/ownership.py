@@ -13,6 +13,9 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from distinv._util.durable import sync_descriptor
+from distinv.runtime.snapshots import STORE_FILE
+
 _SERVER_FILES = re.compile(
     r"lock|applied|keyring|journal|store\.sqlite3.*|incoming\.\w+|(dissolv|outdat)(ed|ing)-[\w-]+"
 )
@@ -51,3 +54,24 @@ def _change_tree(path: Path, owner: os.stat_result) -> None:
             for name in (*directories, *files):
                 change(name, parent)
     change(path)
+
+
+def keep_owner(old: Path, made: Path) -> None:
+    """Copy the owner and permissions of the directory `old` to the directory `made`.
+
+    Otherwise, running the command as root would create files that the server cannot open. Each new
+    file gets at most the permissions of its old version and of the old store file.
+    """
+    owner, store = old.stat(), old / STORE_FILE
+    of_files = store.stat().st_mode if store.exists() else 0o777
+    for path in (made, *sorted(made.rglob("*"))):
+        like, former = owner.st_mode if path.is_dir() else of_files, old / path.relative_to(made)
+        mode = (former if former.exists() else path).stat().st_mode & like
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            if os.geteuid() == 0:
+                os.fchown(descriptor, owner.st_uid, owner.st_gid)
+            os.fchmod(descriptor, stat.S_IMODE(mode))
+            sync_descriptor(descriptor)
+        finally:
+            os.close(descriptor)

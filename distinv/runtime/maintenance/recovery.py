@@ -23,16 +23,13 @@ from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
 from distinv.runtime.keyring_file import KEYRING_FILE
-from distinv.runtime.maintenance.ownership import give, inherit_owner
-from distinv.runtime.maintenance.restore import (
+from distinv.runtime.maintenance.new_cluster import create_data_dir, not_mounted, resolved
+from distinv.runtime.maintenance.ownership import give, inherit_owner, keep_owner
+from distinv.runtime.maintenance.stores import (
     BackupInfo,
     check_not_outvoted,
-    create_data_dir,
-    keep_owner,
-    not_mounted,
     outvoted_problem,
     reporting_os_errors,
-    resolved,
     store_in,
     summarize,
 )

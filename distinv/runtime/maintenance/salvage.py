@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import sqlite3
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -11,7 +10,6 @@ from pathlib import Path
 from attrs import evolve, frozen
 from msgspec.structs import replace
 
-from distinv._util.scratch import scratch_dir
 from distinv.errors import ConfigError, InsufficientStock, StorageError, StoreDamaged
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database import schema
@@ -22,16 +20,20 @@ from distinv.inventory.database.contents import (
     read_state,
     write_state,
 )
-from distinv.inventory.database.file import FileLock, sync_file
-from distinv.inventory.database.file_checksum import write_checksum
+from distinv.inventory.database.file import FileLock
 from distinv.inventory.database.remains import HISTORY, copy_remains, remaining_state
 from distinv.inventory.database.replay import OPENING_TYPES, Replay, StoredReplay
 from distinv.inventory.protocol.outcomes import decode_recorded
 from distinv.inventory.state.horizon import Gap
 from distinv.runtime.maintenance.backlog import Backlog, read_backlog
-from distinv.runtime.maintenance.backup import check_target, publish
+from distinv.runtime.maintenance.copies import (
+    copy_at_rest,
+    publish,
+    staging,
+)
 from distinv.runtime.maintenance.rebuild import Rebuild
-from distinv.runtime.maintenance.restore import (
+from distinv.runtime.maintenance.rewind import write_totals
+from distinv.runtime.maintenance.stores import (
     check_not_outvoted,
     first_problem,
     read_with,
@@ -39,7 +41,6 @@ from distinv.runtime.maintenance.restore import (
     store_in,
     summarize,
 )
-from distinv.runtime.maintenance.rewind import write_totals
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.lock import locked_for_reading
 from distinv.wire.versions import NEWEST_PROTOCOL, SCHEMA_OF_PROTOCOL
@@ -85,11 +86,9 @@ def salvage(source: Path, target: Path) -> Salvaged:
             stack.enter_context(locked_for_reading(source))
         elif os.access(f"{store}.lock", os.W_OK):
             stack.enter_context(closing(FileLock(str(store))))
-        folder = stack.enter_context(scratch_dir(check_target(target)))
-        copy, made = folder / "damaged", folder / "salvaged"
-        for suffix in ("", "-wal"):
-            if os.path.exists(f"{store}{suffix}"):
-                shutil.copyfile(f"{store}{suffix}", f"{copy}{suffix}")
+        made = stack.enter_context(staging(target))
+        copy = made.with_name("damaged")
+        copy_at_rest(store, copy)
         try:
             found = _salvage(source, copy, made)
             if problem := read_with(made, first_problem):
@@ -101,8 +100,6 @@ def salvage(source: Path, target: Path) -> Salvaged:
         except sqlite3.Error as error:
             raise StorageError(f"{target} cannot be written: {error}") from error
         info = summarize(made)
-        write_checksum(made)
-        sync_file(made)
         publish(made, target)
     return evolve(found, cluster_name=info.cluster_name, seq=info.seq)
 

@@ -17,11 +17,11 @@ from distinv.inventory.database.check import problems
 from distinv.inventory.database.contents import Database, read_state
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import NewerSchema, check_copy
-from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.state.ledger_blocks import LedgerReader
 from distinv.plugins.manager import Plugins
 from distinv.runtime.maintenance.backlog import Backlog, read_backlog
-from distinv.runtime.maintenance.restore import (
+from distinv.runtime.maintenance.copies import copy_in_use
+from distinv.runtime.maintenance.stores import (
     outvoted_problem,
     reporting_os_errors,
     state_of,
@@ -85,7 +85,7 @@ def verify(path: Path) -> Verified:
         try:
             with scratch_dir() as folder:
                 copy = folder / STORE_FILE
-                copy_store(store, copy)
+                copy_in_use(store, copy)
                 backlog.apply_to(copy)
                 found = evolve(_verified(copy), path=store)
         except (OSError, StorageError) as error:

@@ -22,7 +22,7 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.inventory.state.numbering import Skip
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
-from distinv.runtime.maintenance.restore import first_records
+from distinv.runtime.maintenance.new_cluster import first_records
 from distinv.runtime.reconcile import open_store
 from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.admin.cluster_keys import make_endpoint
