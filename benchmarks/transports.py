@@ -13,8 +13,8 @@ from benchmarks import load
 from benchmarks.curves import cluster, summarize
 from benchmarks.figures import show_figures, summary
 from distinv import InventoryClient
-from distinv.credentials.key_file import new_key
 from distinv.testing.processes import ServerProcesses
+from distinv.wire.key_file import new_key
 
 CALLERS = 64
 Setup: TypeAlias = tuple[ServerProcesses, InventoryClient]

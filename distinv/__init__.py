@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from distinv.api.json_values import to_json as to_json
     from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
     from distinv.api.query_builders import ReadOptions as ReadOptions
-    from distinv.api.store import InventoryStore as InventoryStore
     from distinv.client.admin.status import ClusterStatus as ClusterStatus
     from distinv.client.admin.status import KnownServer as KnownServer
     from distinv.client.admin.status import ServerStatus as ServerStatus
@@ -32,7 +31,6 @@ if TYPE_CHECKING:
     from distinv.config import Limits as Limits
     from distinv.config import Network as Network
     from distinv.config import Timing as Timing
-    from distinv.credentials.key_file import new_key as new_key
     from distinv.errors import AlreadyExists as AlreadyExists
     from distinv.errors import AnswerNeeded as AnswerNeeded
     from distinv.errors import BadDatagram as BadDatagram
@@ -81,6 +79,7 @@ if TYPE_CHECKING:
     from distinv.errors import VersionMismatch as VersionMismatch
     from distinv.errors import WatchCompacted as WatchCompacted
     from distinv.errors import WrongEventLoop as WrongEventLoop
+    from distinv.frontend.store import InventoryStore as InventoryStore
     from distinv.layout import Layout as Layout
     from distinv.layout import SkipRule as SkipRule
     from distinv.model import MAIN as MAIN
@@ -120,6 +119,7 @@ if TYPE_CHECKING:
     from distinv.plugins.manager import Plugins as Plugins
     from distinv.runtime.cluster import Cluster as Cluster
     from distinv.runtime.cluster import Server as Server
+    from distinv.wire.key_file import new_key as new_key
 else:
     _EXPORTS = {
         "distinv": "calls",
@@ -128,12 +128,12 @@ else:
         "distinv.api.json_values": "to_json",
         "distinv.api.locations": "LocationReopenedWarning",
         "distinv.api.query_builders": "ReadOptions",
-        "distinv.api.store": "InventoryStore",
+        "distinv.frontend.store": "InventoryStore",
         "distinv.client.client": "InventoryClient",
         "distinv.client.live": "LiveStock",
         "distinv.client.admin.status": "ClusterStatus KnownServer ServerStatus",
         "distinv.config": "Config FaultSettings Limits Network Timing",
-        "distinv.credentials.key_file": "new_key",
+        "distinv.wire.key_file": "new_key",
         "distinv.errors": """
             AlreadyExists AnswerNeeded BadDatagram ConfigError CorruptLog CountBelowCommitted
             DistinvError HistoryMismatch IdempotencyKeyReused IdentityInUse InsufficientStock

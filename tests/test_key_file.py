@@ -11,8 +11,8 @@ from textwrap import wrap
 import pytest
 
 from distinv.credentials import make_claims, write_credential
-from distinv.credentials.key_file import load_key, load_secret, new_key
 from distinv.errors import ConfigError
+from distinv.wire.key_file import load_key, load_secret, new_key
 from distinv.wire.keyring import make_credential
 
 KEY = bytes(range(32))

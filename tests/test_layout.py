@@ -162,15 +162,17 @@ def test_only_the_cli_imports_the_testing_package_and_only_lazily() -> None:
 
 
 FORBIDDEN = {
-    "model layout errors config entry": "wire core server inventory api files runtime client cli",
-    "credentials": "core server inventory api files runtime client plugins cli",
-    "wire": "core server inventory api files runtime client plugins cli",
+    "model layout errors config entry": (
+        "wire core server inventory api files frontend runtime client cli"
+    ),
+    "credentials": "core server inventory api files frontend runtime client plugins cli",
+    "wire": "core server inventory api files frontend runtime client plugins cli",
     "transport discovery storage election multicast": "core server inventory api runtime client",
-    "core": "server sharedlog inventory api files runtime client plugins cli",
-    "server": "sharedlog inventory api files runtime client partitions plugins cli",
-    "sharedlog": "inventory api files runtime client plugins cli",
-    "inventory": "api files server runtime client partitions plugins cli",
-    "api files": "server runtime client partitions plugins cli",
+    "core": "server sharedlog inventory api files frontend runtime client plugins cli",
+    "server": "sharedlog inventory api files frontend runtime client partitions plugins cli",
+    "sharedlog": "inventory api files frontend runtime client plugins cli",
+    "inventory": "api files frontend server runtime client partitions plugins cli",
+    "api files frontend": "server runtime client partitions plugins cli",
     "plugins": "server runtime client cli",
     "client": "core server runtime sharedlog storage election multicast partitions cli",
     "partitions sync": "core server runtime cli",
@@ -224,3 +226,18 @@ def test_every_deferred_import_cycle_has_a_comment() -> None:
         for path in FILES
     }
     TopologicalSorter(imports).prepare()  # Raises CycleError, which lists the cycle.
+
+
+def test_no_cycles_between_packages() -> None:
+    """This includes deferred imports. The modules that `_util` may import count as part of it."""
+
+    def package_of(module: str) -> str:
+        name = [*module.split("."), ""][1]
+        return "_util" if name in ("entry", "errors", "layout", "model") else name
+
+    packages = TopologicalSorter()
+    for path in FILES:
+        if (module := module_of(path)) not in EXCEPTIONS:
+            own = package_of(module)
+            packages.add(own, *{*map(package_of, modules_in(imports_of(path)))} - {own})
+    packages.prepare()  # Raises CycleError, which lists the cycle.

@@ -1,1 +1,1 @@
-"""The methods that all clients share, their arguments and results, and `InventoryStore`."""
+"""The commands and queries that all clients share, with their arguments and results."""

@@ -12,10 +12,10 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from distinv.api.arguments import Timeout
-from distinv.api.calls import Call
+from distinv.api.builders.base import Call
 from distinv.api.paging import AsyncStream, Ends, QueryAfter, read_page
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import RejectionError
@@ -25,11 +25,17 @@ from distinv.errors import DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Cursor, ExportReport, Page, Progress, Receipt
 
-if TYPE_CHECKING:  # `files` imports this module, and is loaded on first use.
-    from distinv.files.export.exporting import ConsistentExport
-
 T = TypeVar("T")
 B_co = TypeVar("B_co", bound="Backend", covariant=True)
+
+
+class Export(Protocol):
+    """An export in progress, which reads one backend per partition. `files` implements it."""
+
+    async def read(self, backend: Backend) -> int: ...
+    def exclude(self, sku: str) -> None: ...
+    def write(self, seq: int) -> ExportReport: ...
+    def close(self) -> None: ...
 
 
 class Backend(ABC):
@@ -98,7 +104,7 @@ class Backend(ABC):
 
         return AsyncStream(more)
 
-    async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
+    async def export(self, open_export: Callable[[], Export]) -> ExportReport:
         """Open an export, read the inventory into it, and write the file."""
         with closing(open_export()) as export:
             last = await export.read(self)

@@ -11,7 +11,7 @@ tools/generate_methods.py.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import Any, TypeVar, Unpack
 
 import msgspec
 from attrs import evolve
@@ -22,6 +22,7 @@ from distinv.api.arguments import (
     metadata_of,
     with_defaults,
 )
+from distinv.api.backend import Backend
 from distinv.api.builders.base import IMPLICIT_TRUE as IMPLICIT_TRUE
 from distinv.api.builders.base import Call as Call
 from distinv.api.builders.base import CommandOptions as CommandOptions
@@ -75,9 +76,6 @@ from distinv.model import (
     Receipt,
     Reservation,
 )
-
-if TYPE_CHECKING:  # `backend` imports this module.
-    from distinv.api.backend import Backend
 
 __all__ = [
     "Call",

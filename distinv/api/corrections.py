@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from distinv.api import query_builders
+from distinv.api.backend import Backend
+from distinv.api.builders.base import Call
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.commands import Reverse
 from distinv.inventory.protocol.history import KIND_NAMES, SALE_KINDS
 from distinv.model import Receipt
-
-if TYPE_CHECKING:  # `calls` imports this module.
-    from distinv.api.backend import Backend
-    from distinv.api.calls import Call
 
 LOGGER = logging.getLogger("distinv.client")
 SALES = frozenset(KIND_NAMES[kind] for kind in SALE_KINDS)

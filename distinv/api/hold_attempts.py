@@ -15,12 +15,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 from uuid import UUID
 
 from attrs import define, evolve
 
 from distinv.api.arguments import Timeout
+from distinv.api.backend import Backend
 from distinv.api.builders.base import Call
 from distinv.api.builders.reservations import commit, extend, own_commits
 from distinv.api.locations import with_outcome
@@ -36,9 +37,6 @@ from distinv.errors import (
 from distinv.inventory.protocol.commands import Commit, Kind
 from distinv.inventory.protocol.outcomes import Accepted, State
 from distinv.model import Reservation
-
-if TYPE_CHECKING:  # `backend` imports this module.
-    from distinv.api.backend import Backend
 
 T = TypeVar("T")
 

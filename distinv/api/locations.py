@@ -8,10 +8,11 @@ from __future__ import annotations
 import inspect
 import warnings
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from attrs import evolve
 
+from distinv.api.builders.base import Call
 from distinv.inventory.protocol.commands import (
     DeleteLocation,
     EnsureLocation,
@@ -20,9 +21,6 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Location
-
-if TYPE_CHECKING:  # `calls` imports this module.
-    from distinv.api.calls import Call
 
 T = TypeVar("T")
 

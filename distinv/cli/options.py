@@ -354,7 +354,7 @@ def with_partitions(
 
 
 def secret_of(options: argparse.Namespace) -> bytes | Credential | None:
-    from distinv.credentials.key_file import KEY_VARIABLE, load_secret
+    from distinv.wire.key_file import KEY_VARIABLE, load_secret
 
     return load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
 

@@ -28,7 +28,6 @@ from distinv._util.eventloop import (
 )
 from distinv._util.field_types import NUMBER_MAX
 from distinv.api.arguments import Timeout
-from distinv.api.methods import AsyncInventory
 from distinv.client.admin.key_change import BuildRequest, KeyChange
 from distinv.client.admin.status import (
     ClusterStatus,
@@ -51,7 +50,6 @@ from distinv.credentials import (
     decode_claims,
     revoked_names,
 )
-from distinv.credentials.key_file import KEY_VARIABLE, fingerprint_of, load_key, load_secret
 from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
@@ -63,11 +61,13 @@ from distinv.errors import (
     PermissionDenied,
     TimedOut,
 )
+from distinv.frontend.methods import AsyncInventory
 from distinv.transport.addresses import choose_binding, parse_addresses
 from distinv.transport.api import Address, TransportContext, TransportFactory, reliability_of
 from distinv.transport.hosting import open_transport
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.events import Notice
+from distinv.wire.key_file import KEY_VARIABLE, fingerprint_of, load_key, load_secret
 from distinv.wire.keyring import seal_for
 from distinv.wire.messages import KeyAnswer, StatusReply
 from distinv.wire.shared_limits import named_limits

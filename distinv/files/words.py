@@ -98,3 +98,21 @@ def scope_of(heading: str) -> Literal["line", "order"] | None:
         return "line"
     order = r"order|financial|payment|bestell|auftrag|zahlung|commande|pedido|ordine"
     return "order" if re.search(order, words) else None
+
+
+_OTHER = re.compile(r"[\W_]+")
+HEADING_CHARS = 500
+"""Number of characters of a heading that are examined. This limits run time and cache size."""
+
+
+def heading_of(cell: object) -> str:
+    """Normalize a heading, so that `On hand`, `on_hand` and `ON-HAND:` compare equal."""
+    return _normalized(str(cell)[:HEADING_CHARS])
+
+
+@lru_cache(2_048)
+def _normalized(text: str) -> str:
+    if not text.isascii():
+        text = unicodedata.normalize("NFKD", text)
+        text = "".join([char for char in text if not unicodedata.combining(char)])
+    return _OTHER.sub("", text.casefold())

@@ -20,7 +20,7 @@ from collections.abc import (
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 import anyio
 from anyio.abc import TaskGroup
@@ -29,9 +29,8 @@ from msgspec.structs import replace
 
 from distinv._util.eventloop import Detached, close_stack
 from distinv.api.arguments import Timeout, rows_of, text
-from distinv.api.backend import Backend, backend_of
+from distinv.api.backend import Backend, Export, backend_of
 from distinv.api.calls import Call
-from distinv.api.methods import AsyncInventory
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.api.query_builders import PreparedQuery, ReadOptions
 from distinv.api.values import RejectionError
@@ -49,6 +48,7 @@ from distinv.errors import (
     OutcomeUnknown,
     TimedOut,
 )
+from distinv.frontend.methods import AsyncInventory
 from distinv.inventory.protocol.commands import Kind, Operation, Ship, parse_session_key
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import History, LedgerQuery, ReservationsQuery
@@ -72,9 +72,6 @@ from distinv.partitions.ordering import Order
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ, in_line_order, may_be_late, with_advice_for_late
 from distinv.partitions.watching import MergedWatch
-
-if TYPE_CHECKING:  # `files` is loaded on first use.
-    from distinv.files.export.exporting import ConsistentExport
 
 T = TypeVar("T")
 
@@ -265,7 +262,7 @@ class PartitionedBackend(Backend):
         watch = MergedWatch(self._clients, self._check_all, prefix, location, after, kinds)
         return AsyncStream(watch.more)
 
-    async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
+    async def export(self, open_export: Callable[[], Export]) -> ExportReport:
         with closing(open_export()) as export:
             await self._check_all()
             for client in self._clients:

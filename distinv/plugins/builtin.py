@@ -109,8 +109,8 @@ async def _open_log(extra: str, context: LogContext) -> SharedLog:
 
 
 async def _open_log_discovery(context: DiscoveryContext) -> Discovery:
-    from distinv.discovery.shared_log import LogDiscovery
     from distinv.plugins.manager import plugins_with  # Imported late to avoid an import cycle.
+    from distinv.sharedlog.discovery import LogDiscovery
 
     discovery = LogDiscovery(plugins_with(()).log(context.argument, context.cluster_name), context)
     await discovery.refresh()

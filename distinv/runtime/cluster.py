@@ -26,7 +26,6 @@ from distinv._util.eventloop import require_running_clock
 from distinv.api.arguments import seconds_of
 from distinv.config import SECOND, Config, lan, text_name
 from distinv.core.leader import Leader
-from distinv.credentials.key_file import KEY_VARIABLE, load_key
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory
 from distinv.entry import NodeId
@@ -50,6 +49,7 @@ from distinv.storage.api import StorageFactory
 from distinv.transport.addresses import parse_addresses
 from distinv.transport.api import Address, TransportFactory
 from distinv.transport.tcp_with_udp import open_udp_and_tcp
+from distinv.wire.key_file import KEY_VARIABLE, load_key
 from distinv.wire.messages import StatusReply
 
 

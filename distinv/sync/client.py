@@ -19,7 +19,6 @@ from distinv._util.deprecation import renamed_members
 from distinv._util.forks import process_key
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend, backend_of
-from distinv.api.blocking_methods import BlockingInventory
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
@@ -32,6 +31,7 @@ from distinv.client.loop_thread import LoopThread
 from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError
+from distinv.frontend.blocking_methods import BlockingInventory
 from distinv.inventory.protocol.queries import History
 from distinv.model import Receipt
 from distinv.sync.cluster_methods import ClusterMethods

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
-from distinv.api.backend import backend_of
+from distinv.api.backend import Export, backend_of
 from distinv.api.paging import AsyncStream, Ends, QueryAfter
 from distinv.model import Change, Cursor, ExportReport, Line, Lines, Page, Progress
 from distinv.partitions import client as partitioned
 from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow
 from distinv.sync.partition_methods import PartitionMethods
-
-if TYPE_CHECKING:  # `files` is loaded on first use.
-    from distinv.files.export.exporting import ConsistentExport
 
 T = TypeVar("T")
 
@@ -39,7 +36,7 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
 
         return AsyncStream(more)
 
-    async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
+    async def export(self, open_export: Callable[[], Export]) -> ExportReport:
         return self.call(lambda client: backend_of(client).export(open_export))
 
 

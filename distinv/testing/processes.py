@@ -40,7 +40,6 @@ from distinv._util.eventloop import require_running_clock
 from distinv._util.platforms import require_posix
 from distinv.client.admin.status import SERVING
 from distinv.config import Config, FaultSettings, lan
-from distinv.credentials.key_file import KEY_VARIABLE, new_key
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.entry import NodeId
 from distinv.errors import ConfigError, Unavailable
@@ -54,6 +53,7 @@ from distinv.testing.server_process import (
 )
 from distinv.transport.api import Address, TransportFactory
 from distinv.transport.faulty import Cuts, faulty
+from distinv.wire.key_file import KEY_VARIABLE, new_key
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient

@@ -11,14 +11,13 @@ A network belongs to one event loop and is not thread-safe.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from typing import Any
+from typing import Any, Protocol
 
 import anyio
 import anyio.lowlevel
 
 from distinv._util.eventloop import Future, future_maker
 from distinv.config import Limits, Network
-from distinv.discovery.api import DiscoveryContext
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext
 
@@ -55,7 +54,7 @@ class MemoryNetwork:
         self._transports[address] = transport
         return transport
 
-    async def open_discovery(self, context: DiscoveryContext) -> MemoryDiscovery:
+    async def open_discovery(self, context: _DiscoveryContext) -> MemoryDiscovery:
         """Open a discovery that broadcasts on this network. This method is a `DiscoveryFactory`."""
         return MemoryDiscovery(self, context)
 
@@ -183,10 +182,21 @@ class MemoryTransport:
         await anyio.lowlevel.checkpoint()
 
 
+class _DiscoveryContext(Protocol):
+    """The fields of `discovery.api.DiscoveryContext` that are used here, one layer below it."""
+
+    @property
+    def network(self) -> Network: ...
+    @property
+    def servers(self) -> Sequence[Address]: ...
+    @property
+    def server(self) -> bool: ...
+
+
 class MemoryDiscovery:
     """Discovery in a `MemoryNetwork`, by broadcast or from a given list of servers."""
 
-    def __init__(self, network: MemoryNetwork, context: DiscoveryContext) -> None:
+    def __init__(self, network: MemoryNetwork, context: _DiscoveryContext) -> None:
         self._network = network
         self._context = context
         self.medium = None if context.servers else "memory"

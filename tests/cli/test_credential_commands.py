@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from distinv.credentials import Claims, Credential, write_credential
-from distinv.credentials.key_file import fingerprint_of, load_secret
+from distinv.wire.key_file import fingerprint_of, load_secret
 from distinv.wire.keyring import make_credential
 
 if TYPE_CHECKING:

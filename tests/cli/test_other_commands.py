@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from distinv.credentials.key_file import load_key
+from distinv.wire.key_file import load_key
 
 if TYPE_CHECKING:
     from command_line import CommandLine

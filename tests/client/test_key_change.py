@@ -16,9 +16,9 @@ from distinv.client.admin.key_change import (
     check_use,
 )
 from distinv.client.admin.status import ClusterStatus, KeyStatus, ServerStatus, keys_in_use
-from distinv.credentials.key_file import key_print
 from distinv.entry import Ballot
 from distinv.errors import DistinvError, InvalidRequest
+from distinv.wire.key_file import key_print
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import KeyAnswer, KeyInUse, KeyUser, StatusReply
 

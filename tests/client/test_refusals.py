@@ -8,9 +8,9 @@ import pytest
 import distinv
 from distinv import InsufficientStock, InventoryStore, Limits, Refused, Rejected, calls
 from distinv.credentials import make_claims
-from distinv.credentials.key_file import load_key
 from distinv.partitions.results import combine_errors
 from distinv.testing import MemoryCluster, jumping_clock
+from distinv.wire.key_file import load_key
 from distinv.wire.keyring import make_credential
 
 PLAIN = "9 of 'B' wanted at 'main', 0 available."

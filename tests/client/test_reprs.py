@@ -2,7 +2,7 @@
 
 from distinv import Cluster, InventoryClient, InventoryStore, new_key, sync
 from distinv.credentials import make_claims
-from distinv.credentials.key_file import load_key
+from distinv.wire.key_file import load_key
 from distinv.wire.keyring import make_credential
 
 

@@ -18,7 +18,7 @@ from documents import DOCS, blocks
 
 from distinv import InventoryStore, StaleVersion, UnknownItem
 from distinv.api.backend import backend_of
-from distinv.api.methods import AsyncInventory
+from distinv.frontend.methods import AsyncInventory
 
 
 class Cancelled(BaseException):

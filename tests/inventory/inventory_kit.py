@@ -8,7 +8,6 @@ from typing import Any, TypeVar
 from distinv.api.backend import backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import Call
-from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.entry import (
     ORIGIN,
@@ -21,6 +20,7 @@ from distinv.entry import (
     make_entry,
 )
 from distinv.errors import DistinvError
+from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.outcomes import Outcome, decode_outcome
 from distinv.model import Level, Receipt

@@ -9,7 +9,6 @@ import pytest
 from inventory_kit import VOTERS, CheckedStore, Log
 
 from distinv.api import calls
-from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import (
     InsufficientStock,
@@ -18,6 +17,7 @@ from distinv.errors import (
     StaleVersion,
     TooManyLines,
 )
+from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.model import Line

@@ -17,8 +17,8 @@ import distinv.sync
 from distinv.api import calls, query_builders
 from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
-from distinv.api.methods import AsyncInventory
 from distinv.api.query_builders import ReadOptions
+from distinv.frontend.methods import AsyncInventory
 
 PAGE = Path(__file__).parents[2] / "docs" / "use/inventory.md"
 _BLOCK = re.compile(r"^<!-- test: interface -->\n```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)

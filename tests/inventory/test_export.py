@@ -11,9 +11,9 @@ import openpyxl
 import pytest
 from inventory_kit import CheckedStore, intercept
 
-from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, StorageError
 from distinv.files.export import writing
+from distinv.frontend.store import InventoryStore
 
 
 def test_export_writes_on_hand_levels_and_summary(shop: CheckedStore, tmp_path: Path) -> None:

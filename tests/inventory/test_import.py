@@ -10,9 +10,9 @@ import pytest
 from inventory_kit import CheckedStore, intercept
 
 from distinv.api.calls import Call, put_item, put_location
-from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.files.booking import batches
+from distinv.frontend.store import InventoryStore
 from distinv.model import ImportReport
 
 Write = Callable[[str], Path]

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
 
-from distinv.api.store import InventoryStore
 from distinv.errors import AnswerNeeded, InvalidRequest
 from distinv.files.parsing import json_cells, workbook
+from distinv.frontend.store import InventoryStore
 from distinv.model import ImportReport
 from distinv.testing.fuzzing.workbooks import FORMATS, packed
 

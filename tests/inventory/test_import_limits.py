@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from distinv.api.backend import Backend
-from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest
 from distinv.files.parsing import workbook
 from distinv.files.reading.cell_formats import NumberFormat
+from distinv.frontend.store import InventoryStore
 from distinv.model import ImportReport
 from distinv.testing.fuzzing import files
 from distinv.testing.fuzzing.workbooks import FORMATS, TABLE, ods, packed, xlsx

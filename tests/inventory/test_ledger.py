@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from inventory_kit import CheckedStore, Log
 
 from distinv.api import calls, query_builders
-from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import InsufficientStock
+from distinv.frontend.store import InventoryStore
 from distinv.model import LedgerEntry, Line, Page
 
 

@@ -8,9 +8,9 @@ import pytest
 from inventory_kit import CheckedStore, Log
 
 from distinv.api import calls, query_builders
-from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, UnknownItem, UnknownLocation
+from distinv.frontend.store import InventoryStore
 from distinv.model import Level, Line
 
 SKUS = ["", "A", "A1", "A2", "B", "a", "Ä", "\ud7ff", "\ue000", "\U0010ffff", "\U0010ffffx"]

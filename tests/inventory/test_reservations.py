@@ -11,7 +11,6 @@ import pytest
 from inventory_kit import START_US, CheckedStore, Log, outcome
 
 from distinv.api import calls
-from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import (
     InsufficientStock,
@@ -23,6 +22,7 @@ from distinv.errors import (
     ReservationExpired,
     UnknownReservation,
 )
+from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Line, Reservation, datetime_of
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from distinv.api import calls
-from distinv.api.store import InventoryStore
 from distinv.errors import InsufficientStock
+from distinv.frontend.store import InventoryStore
 
 ROOT = Path(__file__).parent.parent.parent
 sys.path.insert(0, str(ROOT / "examples" / "scenarios"))

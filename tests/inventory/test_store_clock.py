@@ -9,7 +9,7 @@ import pytest
 from attrs import define
 
 from distinv import InventoryStore, ReservationExpired
-from distinv.api import store_clock
+from distinv.frontend import store_clock
 
 MINUTE_US = 60_000_000
 DAY_US = 24 * 60 * MINUTE_US

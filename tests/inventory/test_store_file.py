@@ -16,10 +16,10 @@ import pytest
 from inventory_kit import BALLOT, VOTERS, Clock, Log
 
 from distinv.api import calls, query_builders
-from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, EntryKind, Position, Voter, VoterSet
 from distinv.errors import InsufficientStock, InvalidRequest, StorageError
+from distinv.frontend.store import InventoryStore
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import OLDEST_READ, TABLES_VERSION
 from distinv.wire.batch import ClusterSettings

@@ -12,8 +12,8 @@ from inventory_kit import CheckedStore
 import distinv
 import distinv.sync
 from distinv import InvalidRequest, UnknownLocation, calls
-from distinv.api.methods import AsyncInventory
 from distinv.client.live import LiveReads
+from distinv.frontend.methods import AsyncInventory
 
 ARGUMENTS = {
     "sku": "A",

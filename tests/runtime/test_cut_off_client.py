@@ -8,12 +8,12 @@ import pytest
 from distinv import InventoryClient, new_key
 from distinv.api.backend import backend_of
 from distinv.api.calls import Call
-from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest
 from distinv.server.clients.handler import ClientHandler
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import TIMEOUT_S, CutNetwork
 from distinv.transport.api import Address
+from distinv.wire.key_file import key_print
 
 pytestmark = pytest.mark.anyio
 

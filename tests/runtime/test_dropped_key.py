@@ -9,9 +9,9 @@ from cluster_kit import MemoryCluster, eventually, running
 
 from distinv import ConfigError, DistinvError, InvalidRequest, PermissionDenied
 from distinv.credentials import make_claims
-from distinv.credentials.key_file import key_print
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
+from distinv.wire.key_file import key_print
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio

@@ -23,9 +23,9 @@ from distinv import (
     calls,
     new_key,
 )
-from distinv.api.store import StoreBackend
 from distinv.config import SECOND, Limits
 from distinv.credentials import make_claims
+from distinv.frontend.store import StoreBackend
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.state.horizon import NEVER
 from distinv.runtime.maintenance.download import download_backup

@@ -13,10 +13,10 @@ import pytest
 from cluster_kit import MemoryCluster, eventually, running, with_timing
 
 from distinv import calls
-from distinv.api.store import InventoryStore
 from distinv.cli.main import main
 from distinv.config import Limits
 from distinv.errors import ConfigError
+from distinv.frontend.store import InventoryStore
 from distinv.inventory.database.contents import read_state
 from distinv.inventory.database.schema import open_reader, open_second
 from distinv.inventory.database.scrub import renew_checksums

@@ -14,12 +14,12 @@ from distinv import (
     PluginError,
     hookimpl,
 )
-from distinv.discovery.shared_log import LogDiscovery
 from distinv.plugins.manager import Plugins
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.new_log import recover_to_log, restore_to_log
 from distinv.runtime.maintenance.restore import restore
 from distinv.runtime.maintenance.verification import compare_with_log, verify
+from distinv.sharedlog.discovery import LogDiscovery
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
 from distinv.transport.memory import MemoryNetwork

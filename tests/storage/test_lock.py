@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from distinv.api.store import InventoryStore
 from distinv.errors import StorageError
+from distinv.frontend.store import InventoryStore
 from distinv.storage.lock import lock_directory, locked_for_reading
 
 

@@ -7,7 +7,6 @@ from asgi_caller import Caller
 
 from distinv import InventoryClient
 from distinv.credentials import make_claims, write_credential
-from distinv.credentials.key_file import new_key
 from distinv.errors import (
     IdempotencyKeyReused,
     NoLeader,
@@ -20,6 +19,7 @@ from distinv.testing import jumping_clock
 from distinv.testing.cluster import MemoryCluster
 from distinv.web import access, app, bodies, make_app
 from distinv.web.problems import problem
+from distinv.wire.key_file import new_key
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio

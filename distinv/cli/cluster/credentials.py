@@ -94,7 +94,7 @@ def _add_credential(commands: Commands) -> None:
 
 def _run_credential(options: argparse.Namespace) -> int:
     from distinv.credentials import make_claims, write_credential
-    from distinv.credentials.key_file import KEY_VARIABLE, load_key, load_secret
+    from distinv.wire.key_file import KEY_VARIABLE, load_key, load_secret
     from distinv.wire.keyring import make_credential
 
     if options.show is not None:
@@ -126,7 +126,7 @@ def _run_credential(options: argparse.Namespace) -> int:
 
 def _show(secret: bytes | Credential | None, options: argparse.Namespace) -> int:
     from distinv.credentials import Credential
-    from distinv.credentials.key_file import key_print
+    from distinv.wire.key_file import key_print
 
     claims = secret.claims if isinstance(secret, Credential) else None
     if options.json:

@@ -64,7 +64,7 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from distinv.credentials.key_file import new_key
+    from distinv.wire.key_file import new_key
     from distinv.wire.seal import KeySeal
 
     key = new_key()
@@ -115,7 +115,7 @@ def _run_change(options: argparse.Namespace) -> int:
 
 async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[str, Any]:
     from distinv.api.backend import backend_of
-    from distinv.credentials.key_file import fingerprint_of
+    from distinv.wire.key_file import fingerprint_of
 
     step, file = options.step, options.file
     if step is None:

@@ -16,8 +16,8 @@ from typing import TypeAlias
 
 from distinv.client.admin.status import UNREACHABLE, ClusterStatus, KeyStatus
 from distinv.client.driver import LOGGER
-from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest, Unavailable
+from distinv.wire.key_file import key_print
 from distinv.wire.keyring import make_box
 from distinv.wire.messages import KeyAnswer, KeyRequest
 

@@ -2,38 +2,20 @@
 
 from __future__ import annotations
 
-import re
-import unicodedata
 from collections.abc import Collection, Mapping, Sequence
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from attrs import Factory, define, frozen
 
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer
+from distinv.files.words import heading_of
 from distinv.layout import IGNORE, SkipRule
 from distinv.model import Answer
 
 if TYPE_CHECKING:  # Only suggested columns have a system.
     from distinv.files.suggesting.systems import System
-
-_OTHER = re.compile(r"[\W_]+")
-HEADING_CHARS = 500
-"""Number of characters of a heading that are examined. This limits run time and cache size."""
-
-
-def heading_of(cell: object) -> str:
-    """Normalize a heading, so that `On hand`, `on_hand` and `ON-HAND:` compare equal."""
-    return _normalized(str(cell)[:HEADING_CHARS])
-
-
-@lru_cache(2_048)
-def _normalized(text: str) -> str:
-    if not text.isascii():
-        text = unicodedata.normalize("NFKD", text)
-        text = "".join([char for char in text if not unicodedata.combining(char)])
-    return _OTHER.sub("", text.casefold())
 
 
 SEVERAL = ("status", "cancelled", "barcode")

@@ -28,16 +28,9 @@ from distinv.files.parsing.json_cells import json_rows
 from distinv.files.parsing.workbook import sheets
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import folded, number_of
-from distinv.files.reading.columns import (
-    SEVERAL,
-    Columns,
-    Wanted,
-    heading_of,
-    ignore,
-    labels_of,
-    positions_of,
-)
+from distinv.files.reading.columns import SEVERAL, Columns, Wanted, ignore, labels_of, positions_of
 from distinv.files.reading.table import ReadingOptions, RowReader, Table, with_answers
+from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import Question, StatusMeaning
 

@@ -8,12 +8,13 @@ from itertools import product
 
 from distinv.errors import InvalidRequest
 from distinv.files.questions import answer, asking
-from distinv.files.reading.columns import HEADING_CHARS, SEVERAL, Columns, heading_of
+from distinv.files.reading.columns import SEVERAL, Columns
 from distinv.files.suggesting.headings import CHANGES, GROUPS, KNOWN, is_free, matches, without_unit
 from distinv.files.suggesting.places import existing_place
 from distinv.files.suggesting.statuses import meaning_of_flag
 from distinv.files.suggesting.systems import System, systems
 from distinv.files.suggesting.topics import topic_of
+from distinv.files.words import HEADING_CHARS, heading_of
 from distinv.model import Question
 
 

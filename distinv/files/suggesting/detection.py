@@ -15,7 +15,7 @@ from distinv.files.parsing.encodings import inspect_file
 from distinv.files.questions import answer, asking
 from distinv.files.reading import opening
 from distinv.files.reading.cell_formats import number_of
-from distinv.files.reading.columns import Columns, Wanted, heading_of, labels_of, positions_of
+from distinv.files.reading.columns import Columns, Wanted, labels_of, positions_of
 from distinv.files.reading.opening import HEADING_ROWS
 from distinv.files.reading.table import ReadingOptions, RowReader, Table
 from distinv.files.suggesting.guessed_table import GuessedTable
@@ -23,7 +23,7 @@ from distinv.files.suggesting.headings import SCANNER_HEADINGS, direction_of, ma
 from distinv.files.suggesting.missing_columns import DATE, is_number, missing_questions
 from distinv.files.suggesting.places import labeled_place, resembles, sheet_place
 from distinv.files.suggesting.topics import topic_of
-from distinv.files.words import scope_of
+from distinv.files.words import heading_of, scope_of
 from distinv.layout import IGNORE, Layout
 from distinv.model import MAIN, Question
 

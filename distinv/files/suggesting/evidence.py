@@ -15,7 +15,7 @@ from attrs import Factory, define, evolve
 
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import folded, is_blank, is_total, number_of
-from distinv.files.reading.columns import Columns, heading_of, ignore
+from distinv.files.reading.columns import Columns, ignore
 from distinv.files.reading.corrections import is_negative
 from distinv.files.reading.table import RowReader, Table
 from distinv.files.suggesting import places
@@ -24,7 +24,7 @@ from distinv.files.suggesting.headings import GROUPS, direction_of, matches
 from distinv.files.suggesting.missing_columns import DATE
 from distinv.files.suggesting.statuses import meaning_of, meaning_of_flag
 from distinv.files.suggesting.topics import Topic, topic_of, words_in
-from distinv.files.words import PACKS, PIECES, STOCKLESS, flag_of
+from distinv.files.words import PACKS, PIECES, STOCKLESS, flag_of, heading_of
 from distinv.model import MAIN, Question
 
 CHUNK_ROWS = 1_000

@@ -14,7 +14,7 @@ from distinv.errors import AnswerNeeded
 from distinv.files.export.exporting import is_exported
 from distinv.files.questions import answer, asking
 from distinv.files.reading.cell_formats import clean
-from distinv.files.reading.columns import Columns, heading_of, ignore, positions_of
+from distinv.files.reading.columns import Columns, ignore, positions_of
 from distinv.files.reading.corrections import EMPTY
 from distinv.files.reading.table import Row, RowReader, Table
 from distinv.files.suggesting.columns import find_columns
@@ -24,6 +24,7 @@ from distinv.files.suggesting.missing_columns import choices, missing_questions
 from distinv.files.suggesting.places import mentions_place, mentions_stock, section_place
 from distinv.files.suggesting.statuses import MEANINGS, USUAL
 from distinv.files.suggesting.topics import PRICE, is_lot_detail, names_lot, topic_of
+from distinv.files.words import heading_of
 from distinv.layout import IGNORE, Layout, Meaning
 from distinv.model import MAIN, Question
 

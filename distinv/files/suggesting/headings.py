@@ -5,8 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from distinv.files.reading.columns import HEADING_CHARS, heading_of
-from distinv.files.words import PIECES, words_of
+from distinv.files.words import HEADING_CHARS, PIECES, heading_of, words_of
 
 _QUALIFIER = re.compile(r"[(\[]\s*([^\W\d_]+)\.?\s*[)\]]")
 

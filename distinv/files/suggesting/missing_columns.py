@@ -8,13 +8,13 @@ from typing import Any
 
 from distinv.files.questions import answer
 from distinv.files.reading.cell_formats import is_blank, number_of
-from distinv.files.reading.columns import Columns, heading_of
+from distinv.files.reading.columns import Columns
 from distinv.files.reading.import_rows import ORDER_DETAILS
 from distinv.files.suggesting import places
 from distinv.files.suggesting.columns import system_of
 from distinv.files.suggesting.headings import direction_of, matches
 from distinv.files.suggesting.topics import topic_of
-from distinv.files.words import flag_of
+from distinv.files.words import flag_of, heading_of
 from distinv.model import Answer, Question
 
 DATE = re.compile(r"(?:\d{4}([-./])\d\d?\1\d\d?|\d\d?([-./])\d\d?\2\d\d(?:\d\d)?)(?:$|[ T])")

@@ -8,10 +8,9 @@ from functools import lru_cache
 from itertools import pairwise
 
 from distinv.files.questions import answer
-from distinv.files.reading.columns import HEADING_CHARS, heading_of
 from distinv.files.suggesting.headings import GROUPS
 from distinv.files.suggesting.topics import PLACES, topic_of
-from distinv.files.words import FRACTIONAL_UNITS, PACKS, PIECES, words_of
+from distinv.files.words import FRACTIONAL_UNITS, HEADING_CHARS, PACKS, PIECES, heading_of, words_of
 from distinv.model import MAIN, Answer
 
 _WORD = re.compile(r"[A-Z]?[a-z]+(?=[A-Z][a-z])|[^\W_]+")

@@ -11,8 +11,8 @@ from typing import Any, Literal
 from attrs import field, frozen
 
 from distinv.errors import ConfigError
-from distinv.files.reading.columns import heading_of
 from distinv.files.suggesting.headings import matches
+from distinv.files.words import heading_of
 from distinv.layout import SkipRule
 
 

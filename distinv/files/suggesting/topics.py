@@ -6,9 +6,8 @@ import re
 from functools import lru_cache
 from typing import Literal, TypeAlias
 
-from distinv.files.reading.columns import HEADING_CHARS, heading_of
 from distinv.files.suggesting.headings import LOTS, matches
-from distinv.files.words import PACKS, words_of
+from distinv.files.words import HEADING_CHARS, PACKS, heading_of, words_of
 
 Topic: TypeAlias = Literal[
     "place", "money", "other", "reversal", "status", "tracking", "count", "pack", "outflow",

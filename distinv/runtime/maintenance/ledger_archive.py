@@ -28,11 +28,11 @@ from distinv.api.arguments import time_us_of
 from distinv.api.backend import Backend, backend_of
 from distinv.api.blocking import run_now
 from distinv.api.calls import Call
-from distinv.api.store import InventoryStore
 from distinv.api.values import receipt_of
 from distinv.client.client import InventoryClient
 from distinv.entry import NO_BALLOT
 from distinv.errors import ConfigError, Rejected, StorageError
+from distinv.frontend.store import InventoryStore
 from distinv.inventory.database.contents import (
     EMPTY_STATE,
     Database,

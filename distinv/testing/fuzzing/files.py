@@ -14,8 +14,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from distinv.api.json_values import plain
-from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest
+from distinv.frontend.store import InventoryStore
 from distinv.testing.fuzzing import workbooks
 from distinv.testing.fuzzing.mutation import BYTES_MAX, EDGES, Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target

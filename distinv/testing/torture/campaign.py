@@ -26,7 +26,6 @@ from anyio.abc import TaskGroup
 from attrs import define, field, frozen
 
 from distinv.config import Limits
-from distinv.credentials.key_file import new_key
 from distinv.errors import ConfigError
 from distinv.plugins.manager import Plugins
 from distinv.testing.log_services import LogService, log_service
@@ -47,6 +46,7 @@ from distinv.testing.torture.recorder import Recorder
 from distinv.testing.torture.sockets import count_sockets
 from distinv.testing.torture.workload import Workload, WorkloadFailed, WorkloadSettings
 from distinv.transport.faulty import Cuts
+from distinv.wire.key_file import new_key
 
 _DISK_BYTES = 128 << 20
 _DISK_BYTES_PER_S = 1 << 20

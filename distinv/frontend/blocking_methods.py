@@ -3,28 +3,39 @@
 # ruff: noqa: E501
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import (
-    AbstractAsyncContextManager,
+    AbstractContextManager,
 )
 from datetime import datetime, timedelta
-from typing import Any, Literal, Unpack
+from typing import Any, Literal, Unpack, cast
 from uuid import UUID
 
-from distinv.api import calls, holding, paging, query_builders
+from distinv.api import calls, paging, query_builders
 from distinv.api.arguments import (
     NoOptions,
 )
 from distinv.api.backend import Backend
+from distinv.api.blocking import iterate_now, run_now
 from distinv.api.builders.base import IMPLICIT_TRUE, Call
 from distinv.api.cursors import cursor_of
+from distinv.api.values import (
+    RejectionError,
+)
+from distinv.frontend import holding
+from distinv.frontend.methods import AsyncInventory
+from distinv.layout import Layout
 from distinv.model import (
     MAIN,
     AttributeValue,
+    Change,
     Count,
     CountLine,
     Cursor,
     Digest,
+    ExportReport,
+    ImportReport,
     Item,
     LedgerEntry,
     Level,
@@ -32,17 +43,20 @@ from distinv.model import (
     Location,
     LowStock,
     Page,
+    Progress,
     Read,
     Receipt,
     Reservation,
     ReservationState,
+    StatusMeaning,
+    UndoReport,
 )
 
 
-class AsyncMethods:
+class BlockingInventory:
     _backend: Backend
 
-    async def put_item(
+    def put_item(
         self,
         sku: str,
         *,
@@ -100,23 +114,25 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.put_item(
-                sku,
-                name=name,
-                unit=unit,
-                scale=scale,
-                attributes=attributes,
-                barcodes=barcodes,
-                discontinued=discontinued,
-                if_version=if_version,
-                **given,
-            ),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.put_item(
+                    sku,
+                    name=name,
+                    unit=unit,
+                    scale=scale,
+                    attributes=attributes,
+                    barcodes=barcodes,
+                    discontinued=discontinued,
+                    if_version=if_version,
+                    **given,
+                ),
+                timeout,
+            )
         )
 
-    async def delete_item(
+    def delete_item(
         self,
         sku: str,
         *,
@@ -155,11 +171,13 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.delete_item(sku, if_version=if_version, **given), timeout
+        return run_now(
+            calls.send(
+                self._backend, calls.delete_item(sku, if_version=if_version, **given), timeout
+            )
         )
 
-    async def set_reorder_point(
+    def set_reorder_point(
         self,
         sku: str,
         reorder_point: int | None,
@@ -200,11 +218,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.set_reorder_point(sku, reorder_point, **given), timeout
+        return run_now(
+            calls.send(self._backend, calls.set_reorder_point(sku, reorder_point, **given), timeout)
         )
 
-    async def set_thresholds(
+    def set_thresholds(
         self,
         sku: str,
         *,
@@ -243,11 +261,15 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.set_thresholds(sku, reorder_point=reorder_point, **given), timeout
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.set_thresholds(sku, reorder_point=reorder_point, **given),
+                timeout,
+            )
         )
 
-    async def put_location(
+    def put_location(
         self,
         name: str,
         *,
@@ -289,11 +311,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.put_location(name, sellable=sellable, **given), timeout
+        return run_now(
+            calls.send(self._backend, calls.put_location(name, sellable=sellable, **given), timeout)
         )
 
-    async def delete_location(
+    def delete_location(
         self,
         name: str,
         *,
@@ -330,9 +352,9 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(self._backend, calls.delete_location(name, **given), timeout)
+        return run_now(calls.send(self._backend, calls.delete_location(name, **given), timeout))
 
-    async def reserve(
+    def reserve(
         self,
         lines: Lines,
         *,
@@ -392,22 +414,24 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.reserve(
-                lines,
-                ttl=ttl,
-                location=location,
-                locations=locations,
-                split=split,
-                keep=keep,
-                commit=commit,
-                **given,
-            ),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.reserve(
+                    lines,
+                    ttl=ttl,
+                    location=location,
+                    locations=locations,
+                    split=split,
+                    keep=keep,
+                    commit=commit,
+                    **given,
+                ),
+                timeout,
+            )
         )
 
-    async def backorder(
+    def backorder(
         self,
         lines: Lines,
         *,
@@ -460,13 +484,15 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.backorder(lines, location=location, at_most=at_most, **given),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.backorder(lines, location=location, at_most=at_most, **given),
+                timeout,
+            )
         )
 
-    async def amend(
+    def amend(
         self,
         reservation: int | Reservation,
         lines: Lines,
@@ -521,13 +547,15 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.amend(reservation, lines, location=location, if_version=if_version, **given),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.amend(reservation, lines, location=location, if_version=if_version, **given),
+                timeout,
+            )
         )
 
-    async def extend(
+    def extend(
         self,
         reservation: int | Reservation,
         *,
@@ -571,9 +599,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(self._backend, calls.extend(reservation, ttl=ttl, **given), timeout)
+        return run_now(
+            calls.send(self._backend, calls.extend(reservation, ttl=ttl, **given), timeout)
+        )
 
-    async def commit(
+    def commit(
         self,
         reservation: int | Reservation,
         *,
@@ -617,9 +647,9 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(self._backend, calls.commit(reservation, **given), timeout)
+        return run_now(calls.send(self._backend, calls.commit(reservation, **given), timeout))
 
-    async def release(
+    def release(
         self,
         reservation: int | Reservation,
         lines: Lines | None = None,
@@ -666,11 +696,13 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.release(reservation, lines, if_held=if_held, **given), timeout
+        return run_now(
+            calls.send(
+                self._backend, calls.release(reservation, lines, if_held=if_held, **given), timeout
+            )
         )
 
-    async def fulfill(
+    def fulfill(
         self,
         reservation: int | Reservation,
         lines: Lines | None = None,
@@ -717,9 +749,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
+        return run_now(
+            calls.send(self._backend, calls.fulfill(reservation, lines, **given), timeout)
+        )
 
-    async def receive(
+    def receive(
         self,
         lines: Lines,
         *,
@@ -762,11 +796,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.receive(lines, location=location, **given), timeout
+        return run_now(
+            calls.send(self._backend, calls.receive(lines, location=location, **given), timeout)
         )
 
-    async def ship(
+    def ship(
         self,
         lines: Lines,
         *,
@@ -817,15 +851,17 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.ship(
-                lines, location=location, locations=locations, split=split, keep=keep, **given
-            ),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.ship(
+                    lines, location=location, locations=locations, split=split, keep=keep, **given
+                ),
+                timeout,
+            )
         )
 
-    async def purchase(
+    def purchase(
         self,
         lines: Lines,
         *,
@@ -877,15 +913,17 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.purchase(
-                lines, location=location, locations=locations, split=split, keep=keep, **given
-            ),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.purchase(
+                    lines, location=location, locations=locations, split=split, keep=keep, **given
+                ),
+                timeout,
+            )
         )
 
-    async def adjust(
+    def adjust(
         self,
         lines: Lines | str,
         delta: int | None = None,
@@ -931,11 +969,13 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.adjust(lines, delta, location=location, **given), timeout
+        return run_now(
+            calls.send(
+                self._backend, calls.adjust(lines, delta, location=location, **given), timeout
+            )
         )
 
-    async def set_on_hand(
+    def set_on_hand(
         self,
         sku: str,
         quantity: int,
@@ -993,21 +1033,23 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.set_on_hand(
-                sku,
-                quantity,
-                location=location,
-                if_version=if_version,
-                if_on_hand=if_on_hand,
-                force=force,
-                **given,
-            ),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.set_on_hand(
+                    sku,
+                    quantity,
+                    location=location,
+                    if_version=if_version,
+                    if_on_hand=if_on_hand,
+                    force=force,
+                    **given,
+                ),
+                timeout,
+            )
         )
 
-    async def transfer(
+    def transfer(
         self,
         lines: Lines,
         source: str,
@@ -1055,11 +1097,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.transfer(lines, source, destination, **given), timeout
+        return run_now(
+            calls.send(self._backend, calls.transfer(lines, source, destination, **given), timeout)
         )
 
-    async def reverse(
+    def reverse(
         self,
         seq: int | Receipt,
         lines: Lines | None = None,
@@ -1121,13 +1163,15 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.reverse(seq, lines, location=location, restock=restock, **given),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.reverse(seq, lines, location=location, restock=restock, **given),
+                timeout,
+            )
         )
 
-    async def open_count(
+    def open_count(
         self,
         *,
         location: str = MAIN,
@@ -1168,11 +1212,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.open_count(location=location, **given), timeout
+        return run_now(
+            calls.send(self._backend, calls.open_count(location=location, **given), timeout)
         )
 
-    async def record_count(
+    def record_count(
         self,
         count: int | Count,
         lines: Lines,
@@ -1223,11 +1267,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.record_count(count, lines, add=add, **given), timeout
+        return run_now(
+            calls.send(self._backend, calls.record_count(count, lines, add=add, **given), timeout)
         )
 
-    async def remove_from_count(
+    def remove_from_count(
         self,
         count: int | Count,
         skus: Sequence[str],
@@ -1266,11 +1310,11 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend, calls.remove_from_count(count, skus, **given), timeout
+        return run_now(
+            calls.send(self._backend, calls.remove_from_count(count, skus, **given), timeout)
         )
 
-    async def apply_count(
+    def apply_count(
         self,
         count: int | Count,
         *,
@@ -1327,13 +1371,15 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(
-            self._backend,
-            calls.apply_count(count, on_shortage=on_shortage, if_version=if_version, **given),
-            timeout,
+        return run_now(
+            calls.send(
+                self._backend,
+                calls.apply_count(count, on_shortage=on_shortage, if_version=if_version, **given),
+                timeout,
+            )
         )
 
-    async def discard_count(
+    def discard_count(
         self,
         count: int | Count,
         *,
@@ -1369,9 +1415,9 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(self._backend, calls.discard_count(count, **given), timeout)
+        return run_now(calls.send(self._backend, calls.discard_count(count, **given), timeout))
 
-    async def execute(
+    def execute(
         self,
         ops: Iterable[Call[Any]],
         *,
@@ -1412,9 +1458,9 @@ class AsyncMethods:
             given["late"] = late
         if idempotency_key is not None:
             given["idempotency_key"] = idempotency_key
-        return await calls.send(self._backend, calls.execute(ops, **given), timeout)
+        return run_now(calls.send(self._backend, calls.execute(ops, **given), timeout))
 
-    async def level(
+    def level(
         self,
         sku: str,
         location: str = MAIN,
@@ -1450,9 +1496,11 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.level(sku, location, at=at, **given))
+        return run_now(
+            self._backend.query_fully(query_builders.level(sku, location, at=at, **given))
+        )
 
-    async def levels(
+    def levels(
         self,
         keys: Iterable[str | tuple[str, str]],
         *,
@@ -1482,9 +1530,9 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.levels(keys, **given))
+        return run_now(self._backend.query_fully(query_builders.levels(keys, **given)))
 
-    async def available(
+    def available(
         self,
         sku: str,
         *,
@@ -1518,13 +1566,15 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(
-            query_builders.available(
-                sku, location=location, locations=locations, keep=keep, **given
+        return run_now(
+            self._backend.query_fully(
+                query_builders.available(
+                    sku, location=location, locations=locations, keep=keep, **given
+                )
             )
         )
 
-    async def get_item(
+    def get_item(
         self,
         sku: str,
         *,
@@ -1549,9 +1599,9 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.get_item(sku, **given))
+        return run_now(self._backend.query_fully(query_builders.get_item(sku, **given)))
 
-    async def find_items(
+    def find_items(
         self,
         code: str,
         *,
@@ -1580,9 +1630,9 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.find_items(code, **given))
+        return run_now(self._backend.query_fully(query_builders.find_items(code, **given)))
 
-    async def list_items(
+    def list_items(
         self,
         prefix: str = "",
         after: Cursor | None = None,
@@ -1610,8 +1660,11 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.list_items(prefix, after, limit, **given), cursor_of(after)
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.list_items(prefix, after, limit, **given),
+                cursor_of(after),
+            )
         )
 
     def iter_items(
@@ -1622,7 +1675,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[Item]:
+    ) -> Iterator[Item]:
         """List the items in the catalog, sorted by SKU.
 
         This iterates over all pages of `list_items`, and the options apply to each page. The loop
@@ -1640,12 +1693,14 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend,
-            lambda after, limit: query_builders.list_items(prefix, after, limit, **given),
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.list_items(prefix, after, limit, **given),
+            )
         )
 
-    async def list_locations(
+    def list_locations(
         self,
         *,
         read: Read = "linearizable",
@@ -1665,9 +1720,9 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.list_locations(**given))
+        return run_now(self._backend.query_fully(query_builders.list_locations(**given)))
 
-    async def list_levels(
+    def list_levels(
         self,
         prefix: str = "",
         location: str | None = None,
@@ -1711,11 +1766,13 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.list_levels(
-                prefix, location, below, after, limit, at=at, **given
-            ),
-            cursor_of(after),
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.list_levels(
+                    prefix, location, below, after, limit, at=at, **given
+                ),
+                cursor_of(after),
+            )
         )
 
     def iter_levels(
@@ -1729,7 +1786,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[Level]:
+    ) -> Iterator[Level]:
         """List stock levels, sorted by SKU and location.
 
         This iterates over all pages of `list_levels`, and the options apply to each page. The loop
@@ -1760,14 +1817,16 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend,
-            lambda after, limit: query_builders.list_levels(
-                prefix, location, below, after, limit, at=at, **given
-            ),
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.list_levels(
+                    prefix, location, below, after, limit, at=at, **given
+                ),
+            )
         )
 
-    async def ledger(
+    def ledger(
         self,
         *,
         sku: str | None = None,
@@ -1809,19 +1868,21 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.ledger(
-                sku=sku,
-                location=location,
-                reference=reference,
-                since=since,
-                until=until,
-                after=after,
-                limit=limit,
-                newest_first=newest_first,
-                **given,
-            ),
-            cursor_of(after),
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.ledger(
+                    sku=sku,
+                    location=location,
+                    reference=reference,
+                    since=since,
+                    until=until,
+                    after=after,
+                    limit=limit,
+                    newest_first=newest_first,
+                    **given,
+                ),
+                cursor_of(after),
+            )
         )
 
     def iter_ledger(
@@ -1837,7 +1898,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[LedgerEntry]:
+    ) -> Iterator[LedgerEntry]:
         """List ledger entries in the order in which they were applied.
 
         This iterates over all pages of `ledger`, and the options apply to each page. The loop may
@@ -1864,22 +1925,24 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend,
-            lambda after, limit: query_builders.ledger(
-                sku=sku,
-                location=location,
-                reference=reference,
-                since=since,
-                until=until,
-                after=after,
-                limit=limit,
-                newest_first=newest_first,
-                **given,
-            ),
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.ledger(
+                    sku=sku,
+                    location=location,
+                    reference=reference,
+                    since=since,
+                    until=until,
+                    after=after,
+                    limit=limit,
+                    newest_first=newest_first,
+                    **given,
+                ),
+            )
         )
 
-    async def digest(
+    def digest(
         self,
         *,
         read: Read = "linearizable",
@@ -1903,9 +1966,9 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.digest(**given))
+        return run_now(self._backend.query_fully(query_builders.digest(**given)))
 
-    async def get_reservation(
+    def get_reservation(
         self,
         reservation: int | Reservation,
         *,
@@ -1930,9 +1993,11 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.get_reservation(reservation, **given))
+        return run_now(
+            self._backend.query_fully(query_builders.get_reservation(reservation, **given))
+        )
 
-    async def list_reservations(
+    def list_reservations(
         self,
         state: ReservationState | None = None,
         *,
@@ -1966,17 +2031,19 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.list_reservations(
-                state,
-                sku=sku,
-                reference=reference,
-                after=after,
-                limit=limit,
-                newest_first=newest_first,
-                **given,
-            ),
-            cursor_of(after),
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.list_reservations(
+                    state,
+                    sku=sku,
+                    reference=reference,
+                    after=after,
+                    limit=limit,
+                    newest_first=newest_first,
+                    **given,
+                ),
+                cursor_of(after),
+            )
         )
 
     def iter_reservations(
@@ -1990,7 +2057,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[Reservation]:
+    ) -> Iterator[Reservation]:
         """List reservations in order of creation, including those that have ended.
 
         This iterates over all pages of `list_reservations`, and the options apply to each page. The
@@ -2011,20 +2078,22 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend,
-            lambda after, limit: query_builders.list_reservations(
-                state,
-                sku=sku,
-                reference=reference,
-                after=after,
-                limit=limit,
-                newest_first=newest_first,
-                **given,
-            ),
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.list_reservations(
+                    state,
+                    sku=sku,
+                    reference=reference,
+                    after=after,
+                    limit=limit,
+                    newest_first=newest_first,
+                    **given,
+                ),
+            )
         )
 
-    async def get_count(
+    def get_count(
         self,
         count: int | Count,
         *,
@@ -2049,9 +2118,9 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.get_count(count, **given))
+        return run_now(self._backend.query_fully(query_builders.get_count(count, **given)))
 
-    async def list_counts(
+    def list_counts(
         self,
         after: Cursor | None = None,
         limit: int = 100,
@@ -2077,8 +2146,10 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.list_counts(after, limit, **given), cursor_of(after)
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.list_counts(after, limit, **given), cursor_of(after)
+            )
         )
 
     def iter_counts(
@@ -2088,7 +2159,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[Count]:
+    ) -> Iterator[Count]:
         """List stocktakes in the order in which they were opened, without their lines.
 
         This iterates over all pages of `list_counts`, and the options apply to each page. The loop
@@ -2105,11 +2176,14 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend, lambda after, limit: query_builders.list_counts(after, limit, **given)
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.list_counts(after, limit, **given),
+            )
         )
 
-    async def list_uncounted(
+    def list_uncounted(
         self,
         count: int | Count,
         prefix: str = "",
@@ -2142,9 +2216,11 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.list_uncounted(count, prefix, after, limit, **given),
-            cursor_of(after),
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.list_uncounted(count, prefix, after, limit, **given),
+                cursor_of(after),
+            )
         )
 
     def iter_uncounted(
@@ -2156,7 +2232,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[Level]:
+    ) -> Iterator[Level]:
         """List the levels with stock at a stocktake's location that it has no line for, sorted by SKU.
 
         This iterates over all pages of `list_uncounted`, and the options apply to each page. The
@@ -2178,14 +2254,16 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend,
-            lambda after, limit: query_builders.list_uncounted(
-                count, prefix, after, limit, **given
-            ),
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.list_uncounted(
+                    count, prefix, after, limit, **given
+                ),
+            )
         )
 
-    async def list_low_stock(
+    def list_low_stock(
         self,
         prefix: str = "",
         after: Cursor | None = None,
@@ -2213,9 +2291,11 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.list_low_stock(prefix, after, limit, **given),
-            cursor_of(after),
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.list_low_stock(prefix, after, limit, **given),
+                cursor_of(after),
+            )
         )
 
     def iter_low_stock(
@@ -2226,7 +2306,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[LowStock]:
+    ) -> Iterator[LowStock]:
         """List the items that are at or below their reorder point, sorted by SKU.
 
         This iterates over all pages of `list_low_stock`, and the options apply to each page. The
@@ -2244,12 +2324,14 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend,
-            lambda after, limit: query_builders.list_low_stock(prefix, after, limit, **given),
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.list_low_stock(prefix, after, limit, **given),
+            )
         )
 
-    async def list_reorder_points(
+    def list_reorder_points(
         self,
         prefix: str = "",
         after: Cursor | None = None,
@@ -2277,9 +2359,11 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_page(
-            lambda after: query_builders.list_reorder_points(prefix, after, limit, **given),
-            cursor_of(after),
+        return run_now(
+            self._backend.query_page(
+                lambda after: query_builders.list_reorder_points(prefix, after, limit, **given),
+                cursor_of(after),
+            )
         )
 
     def iter_reorder_points(
@@ -2290,7 +2374,7 @@ class AsyncMethods:
         min_seq: int | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AsyncIterator[LowStock]:
+    ) -> Iterator[LowStock]:
         """List all items that have a reorder point, whether or not they are low, sorted by SKU.
 
         This iterates over all pages of `list_reorder_points`, and the options apply to each page.
@@ -2308,12 +2392,16 @@ class AsyncMethods:
         if timeout is not None:
             given["timeout"] = timeout
         query_builders.checked(given)
-        return paging.rows(
-            self._backend,
-            lambda after, limit: query_builders.list_reorder_points(prefix, after, limit, **given),
+        return iterate_now(
+            paging.rows(
+                self._backend,
+                lambda after, limit: query_builders.list_reorder_points(
+                    prefix, after, limit, **given
+                ),
+            )
         )
 
-    async def get_reorder_point(
+    def get_reorder_point(
         self,
         sku: str,
         *,
@@ -2338,7 +2426,262 @@ class AsyncMethods:
             given["min_seq"] = min_seq
         if timeout is not None:
             given["timeout"] = timeout
-        return await self._backend.query_fully(query_builders.get_reorder_point(sku, **given))
+        return run_now(self._backend.query_fully(query_builders.get_reorder_point(sku, **given)))
+
+    def resolve(
+        self, key: str | UUID, *, timeout: float | timedelta | None = None
+    ) -> Receipt | RejectionError | None:
+        """Look up the outcome of a command, typically after `OutcomeUnknown`.
+
+        If another client sent the command and it is still undecided, `resolve` closes that client's
+        session to make the outcome final.
+
+        Args:
+            key: The idempotency key that you chose, or the `idempotency_key` of an error or
+                receipt.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Returns:
+            The receipt if the command was applied, the error (returned, not raised) if it was
+            rejected, or None if it had no effect. A key that you chose is stored only when its
+            command is applied, so a rejection also gives None. For such a key, None means "no
+            effect so far": send the command again with the same key.
+
+        Raises:
+            OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
+                the key in flight.
+        """
+        return run_now(AsyncInventory.resolve(cast(AsyncInventory, self), key, timeout=timeout))
+
+    def watch(
+        self,
+        *,
+        prefix: str = "",
+        location: str | None = None,
+        after: str | int | None = None,
+        kinds: Iterable[str] | None = None,
+    ) -> Iterator[Change | Progress]:
+        """Iterate over changes to the inventory as they happen, in order and without gaps.
+
+        The iterator never ends, and it resumes automatically after an outage. With partitions,
+        changes are ordered only within each partition.
+
+        Args:
+            prefix: Report only changes to SKUs that start with this prefix.
+            location: Report only changes at this location.
+            after: Starting point: the token of an earlier event (from any server or process), or
+                the seq at which you read the stock. By default, only future changes are reported.
+                With partitions, this must be a token or 0.
+            kinds: Report only changes of these kinds. See `Change.kind`.
+
+        Yields:
+            A `Change` for each change, and a `Progress` about once a second while there are none.
+
+        Raises:
+            WatchCompacted: The watch is too far behind, or its token belongs to another cluster or
+                to history that a restore has replaced.
+            HistoryMismatch: The only servers that answer lack changes that this client has seen.
+            InvalidRequest: `after` is malformed or lies in the future, or a kind is unknown.
+        """
+        return iterate_now(
+            AsyncInventory.watch(
+                cast(AsyncInventory, self),
+                prefix=prefix,
+                location=location,
+                after=after,
+                kinds=kinds,
+            )
+        )
+
+    def import_file(
+        self,
+        path: str | os.PathLike[str],
+        *,
+        kind: Literal["items", "receive", "adjust", "set", "orders", "count"],
+        format: Literal["csv", "json", "jsonl", "xlsx"] | None = None,
+        import_id: str | UUID | None = None,
+        on_error: Literal["stop", "skip"] = "stop",
+        dry_run: bool = False,
+        progress: Callable[[int, int], object] | None = None,
+        columns: Mapping[str, str] | Sequence[str] | None = None,
+        create: bool | None = None,
+        in_units: bool | None = None,
+        decimal: Literal[".", ","] | None = None,
+        encoding: str | None = None,
+        separator: str | None = None,
+        sheet: str | None = None,
+        count: int | Count | None = None,
+        refused_to: str | os.PathLike[str] | None = None,
+        statuses: Mapping[str, StatusMeaning] | None = None,
+        changed_orders: Literal["update", "add", "skip"] | None = None,
+        archived_orders: Literal["new", "skip"] | None = None,
+        unmatched_returns: Literal["receive", "skip"] | None = None,
+        repeated_lines: Literal["once", "add"] | None = None,
+        reference_prefix: str | None = None,
+        after_undo: Literal["rest", "all"] | None = None,
+        layout: Layout | str | os.PathLike[str] | None = None,
+        guess: bool = True,
+    ) -> ImportReport:
+        """Import a CSV, JSON or spreadsheet file, applying each row exactly once.
+
+        It is safe to repeat an import, including one that was interrupted. The whole file is
+        validated before anything is sent. The format, encoding, separator, sheet, columns and
+        decimal mark are detected unless you specify them.
+
+        Args:
+            path: The file to import.
+            kind: Meaning of the rows. "items" creates or updates items. "receive" and "adjust"
+                apply those commands. "set" overwrites the quantities on hand, and creates missing
+                items and locations. "orders" sells each order atomically. "count" records
+                quantities in the stocktake `count`.
+            format: File format.
+            import_id: Id by which a repeated import is recognized. The default is derived from the
+                file's contents, except that a "set" import without an id takes effect every time.
+            on_error: With "stop", nothing is applied if any line is invalid, and the import ends at
+                the first line that the inventory rejects. With "skip", such lines are skipped.
+            dry_run: Validate the file and report its effects, without applying it.
+            progress: Function called periodically with the number of processed lines and the total.
+            columns: Mapping from the file's headings to distinv's column names (see "Files" in the
+                manual), or a list of column names for a file without headings.
+            create: For "items" and "set", whether to create missing items and locations. By default
+                they are created unless the name looks like a typo.
+            in_units: Whether quantities are in the item's unit (25 means 25 kg) rather than in its
+                smallest unit.
+            decimal: Decimal mark.
+            encoding: Text encoding.
+            separator: Column separator of a CSV file.
+            sheet: Name of the sheet in a workbook.
+            count: For `kind="count"`, the stocktake or its id.
+            refused_to: File to write the rejected lines to, each with its error.
+            statuses: Meaning of the file's order statuses or movement types, such as
+                `{"Versandt": "sold", "Fehlgeschlagen": "skip"}`.
+            changed_orders: Treatment of an order that was booked before with other lines.
+            archived_orders: Treatment of an order that may have been booked in the archived part
+                of the history.
+            unmatched_returns: Treatment of a return whose sale is not found.
+            repeated_lines: Treatment of an item that an order or a list of stock repeats.
+            reference_prefix: Text to put before each order reference, for order numbers that
+                restart or that several shops use.
+            after_undo: Whether a file that was only partly undone is booked in full, or only as
+                far as the undo took it back.
+            layout: The `layout` of an earlier report, or the path of a saved one. Nothing is then
+                guessed about the columns. The other options override the layout.
+            guess: Without a layout, whether to guess the roles of unfamiliar columns and log a
+                warning, rather than raise `AnswerNeeded`.
+
+        Returns:
+            A report. Check its `errors`, because rejected lines do not raise an exception. Its
+            `questions` list the options that would make rejected lines valid.
+
+        Raises:
+            AnswerNeeded: The file is ambiguous. The error's `questions` list the options that
+                settle it.
+            InvalidRequest: The file cannot be read, or the options conflict.
+            UnknownCount: The stocktake `count` does not exist.
+            PermissionDenied: The credential does not permit this kind of import.
+        """
+        return run_now(
+            AsyncInventory.import_file(
+                cast(AsyncInventory, self),
+                path,
+                kind=kind,
+                format=format,
+                import_id=import_id,
+                on_error=on_error,
+                dry_run=dry_run,
+                progress=progress,
+                columns=columns,
+                create=create,
+                in_units=in_units,
+                decimal=decimal,
+                encoding=encoding,
+                separator=separator,
+                sheet=sheet,
+                count=count,
+                refused_to=refused_to,
+                statuses=statuses,
+                changed_orders=changed_orders,
+                archived_orders=archived_orders,
+                unmatched_returns=unmatched_returns,
+                repeated_lines=repeated_lines,
+                reference_prefix=reference_prefix,
+                after_undo=after_undo,
+                layout=layout,
+                guess=guess,
+            )
+        )
+
+    def undo_import(self, import_id: str | UUID, *, dry_run: bool = False) -> UndoReport:
+        """Take back as much of an import as possible, and report the rest.
+
+        Each level is adjusted by the opposite of the change that the import made, so later sales
+        stay booked. Updated items get their earlier values back, and created items and locations
+        are kept. It is safe to repeat an undo, including one that was interrupted. Afterwards, the
+        same file can be imported again. The call reads the whole history.
+
+        Args:
+            import_id: The `import_id` of the import's report.
+            dry_run: Report what would change, without changing anything.
+
+        Returns:
+            A report. Check its `remaining`, because units that are gone do not raise an exception.
+
+        Raises:
+            NotFound: The history has no import with this id.
+            InvalidRequest: The import was into a stocktake, or the inventory is partitioned.
+        """
+        return run_now(
+            AsyncInventory.undo_import(cast(AsyncInventory, self), import_id, dry_run=dry_run)
+        )
+
+    def export(
+        self,
+        path: str | os.PathLike[str],
+        *,
+        what: Literal["levels", "items"] = "levels",
+        format: Literal["csv", "jsonl", "xlsx"] = "csv",
+        for_excel: bool = False,
+        separator: str | None = None,
+        at: int | datetime | None = None,
+    ) -> ExportReport:
+        """Write a consistent snapshot of all levels or all items to a file.
+
+        Other clients can keep changing the inventory during the export. With partitions, each
+        partition is read at a different moment.
+
+        Equal stock produces identical files, which `import_file` can read with `kind="set"` or
+        `kind="items"`. The seq and digest are also written to a small file next to the export, such
+        as `stock.csv.json`.
+
+        Args:
+            path: The file to write.
+            what: Whether to export levels or items.
+            format: File format.
+            for_excel: Write codes and names so that a spreadsheet does not alter them, and add
+                descriptive columns.
+            separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
+                decimal comma.
+            at: Export the levels as they were at this seq or time, as for `list_levels`.
+
+        Returns:
+            A report with the number of rows, the seq and the digest.
+
+        Raises:
+            StorageError: The file cannot be written.
+            InvalidRequest: The options conflict, the format cannot represent the data, or the
+                history does not include `at`.
+        """
+        return run_now(
+            AsyncInventory.export(
+                cast(AsyncInventory, self),
+                path,
+                what=what,
+                format=format,
+                for_excel=for_excel,
+                separator=separator,
+                at=at,
+            )
+        )
 
     def hold(
         self,
@@ -2357,7 +2700,7 @@ class AsyncMethods:
         idempotency_key: str | UUID | None = None,
         timeout: float | timedelta | None = None,
         **options: Unpack[NoOptions],
-    ) -> AbstractAsyncContextManager[Reservation]:
+    ) -> AbstractContextManager[Reservation]:
         """Reserve units for a `with` block, and release them if the block raises an exception.
 
         Commit or fulfill the reservation inside the block, or it stays held until it expires. If
@@ -2397,7 +2740,7 @@ class AsyncMethods:
             given["idempotency_key"] = idempotency_key
         if timeout is not None:
             given["timeout"] = timeout
-        return holding.hold(
+        return holding.blocking_hold(
             self,
             lines,
             ttl=ttl,

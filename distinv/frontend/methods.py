@@ -15,8 +15,8 @@ from typing import Literal
 from uuid import UUID
 
 from distinv.api.arguments import text_id
-from distinv.api.async_methods import AsyncMethods
 from distinv.api.values import RejectionError
+from distinv.frontend.async_methods import AsyncMethods
 from distinv.layout import Layout
 from distinv.model import (
     Change,

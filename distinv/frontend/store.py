@@ -12,15 +12,15 @@ from typing import Any, Self, TypeVar
 from distinv.api import query_builders
 from distinv.api.arguments import Timeout
 from distinv.api.backend import Backend
-from distinv.api.blocking_methods import BlockingInventory
 from distinv.api.calls import Call
 from distinv.api.query_builders import PreparedQuery
-from distinv.api.store_clock import StoreClock, system_clock_us
 from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
 from distinv.errors import InvalidRequest, StorageError
+from distinv.frontend.blocking_methods import BlockingInventory
+from distinv.frontend.store_clock import StoreClock, system_clock_us
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.file import sharing_advice
 from distinv.inventory.database.schema import MEMORY

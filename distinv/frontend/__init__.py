@@ -1,0 +1,1 @@
+"""The public methods of all clients, which combine `api` and `files`, and `InventoryStore`."""
