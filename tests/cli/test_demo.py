@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+import httpx
 import pytest
 
 if TYPE_CHECKING:
@@ -38,3 +44,36 @@ def test_demo_prints_its_progress_and_verdict(distinv: CommandLine) -> None:
     assert "killed the leader, server-1, with SIGKILL" in ran.out
     assert "verdict ok: nothing lost, nothing sold twice, all servers agree" in ran.out
     assert re.search(r"^server-1 +leader +\d+ +[0-9a-f]{16}$", ran.out, re.MULTILINE)
+
+
+def test_demo_web_serves_a_shop_and_kills_the_leader_on_enter(tmp_path: Path) -> None:
+    with subprocess.Popen(
+        [sys.executable, "-m", "distinv", "demo", "--web"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        env=os.environ | {"TMPDIR": str(tmp_path)},
+    ) as demo:
+
+        def printed(pattern: str) -> str:
+            return next(found[1] for line in demo.stdout if (found := re.match(pattern, line)))
+
+        try:
+            url = printed(r"open (http://127\.0\.0\.1:\S+)")
+            with httpx.Client(trust_env=False, timeout=30) as browser:
+                assert "Metal lantern" in browser.get(url).text
+                assert browser.get(url, headers={"Host": "shop.example"}).is_client_error
+            print(file=demo.stdin, flush=True)
+            assert printed(r"killed (\S+)") != printed(r"(\S+) has taken over|there is no leader")
+            demo.send_signal(signal.SIGINT)
+            assert "Traceback" not in demo.communicate(timeout=60)[0]
+        finally:
+            demo.kill()
+    assert (demo.returncode, list(tmp_path.iterdir())) == (0, [])
+
+
+def test_demo_web_rejects_json(distinv: CommandLine) -> None:
+    ran = distinv("demo", "--web", "--json")
+    assert ran.status != 0
+    assert "omit --json" in ran.out + ran.err

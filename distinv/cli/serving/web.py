@@ -31,6 +31,7 @@ from distinv.cli.serving.background import output_in_background
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
+    import uvicorn
     from starlette.types import ASGIApp, Receive, Scope, Send
 
     from distinv.client.client import InventoryClient
@@ -107,8 +108,8 @@ def add_to(commands: Commands) -> None:
 def run(options: argparse.Namespace) -> int:
     if options.backend == "trio":
         raise ConfigError("the HTTP server requires asyncio or uvloop; omit --backend")
-    require_extra("web", "starlette", "uvicorn", "httptools", "jinja2", "prometheus_client")
-    with _listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
+    require_web()
+    with listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
         set_up_log(options)
         access = _access(options, listening.getsockname()[0])
         _allow_many_connections()
@@ -119,7 +120,11 @@ def run(options: argparse.Namespace) -> int:
     return DONE
 
 
-def _listen(bind: str) -> socket.socket:
+def require_web() -> None:
+    require_extra("web", "starlette", "uvicorn", "httptools", "jinja2", "prometheus_client")
+
+
+def listen(bind: str) -> socket.socket:
     from distinv.transport.sockets import open_listener
 
     try:
@@ -190,11 +195,8 @@ async def _serve(
     options: argparse.Namespace,
     access: Mapping[str, Any],
 ) -> None:
-    import uvicorn
-
     from distinv.client.live import LiveStock
     from distinv.web.app import make_app
-    from distinv.web.protocol import HttpProtocol
 
     where = format_address(listening.getsockname())
     async with nullcontext() if options.no_page else LiveStock(client) as stock:
@@ -204,27 +206,38 @@ async def _serve(
             stock=stock,
             **access,
         )
-        config = uvicorn.Config(
-            _continuing_traces(app) if options.traces else app,
-            http=HttpProtocol,
-            ws="none",
-            log_config=None,
-            access_log=False,
-            proxy_headers=False,
-            server_header=False,
-            lifespan="on",
-            timeout_graceful_shutdown=_SHUTDOWN_S,
-        )
-        server = uvicorn.Server(config)
-        logging.getLogger("uvicorn.error").addFilter(_is_not_a_cancellation)
-        # uvicorn shuts down on SIGTERM and then raises it again, which would lose the last spans.
-        signal.signal(signal.SIGTERM, lambda *_: setattr(server, "should_exit", True))
+        server = http_server(_continuing_traces(app) if options.traces else app, signal.SIGTERM)
         is_open = not access["needs_credential"]
         who = "for programs on this machine" if is_open else "for clients with a credential"
         say(f"http://{where} serves the cluster {options.cluster!r} {who}")
         gc.freeze()
         gc.set_threshold(_YOUNG_OBJECTS)
         await server.serve(sockets=[listening])
+
+
+def http_server(app: ASGIApp, *stop_signals: signal.Signals) -> uvicorn.Server:
+    """Create a server whose `serve` returns normally on each of these signals."""
+    import uvicorn
+
+    from distinv.web.protocol import HttpProtocol
+
+    config = uvicorn.Config(
+        app,
+        http=HttpProtocol,
+        ws="none",
+        log_config=None,
+        access_log=False,
+        proxy_headers=False,
+        server_header=False,
+        lifespan="on",
+        timeout_graceful_shutdown=_SHUTDOWN_S,
+    )
+    server = uvicorn.Server(config)
+    logging.getLogger("uvicorn.error").addFilter(_is_not_a_cancellation)
+    # uvicorn raises a signal again after it has shut down, which would skip the caller's cleanup.
+    for number in stop_signals:
+        signal.signal(number, lambda *_: setattr(server, "should_exit", True))
+    return server
 
 
 def _is_not_a_cancellation(record: logging.LogRecord) -> bool:

@@ -9,8 +9,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import shlex
-import sys
 import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack, aclosing, suppress
@@ -32,6 +30,7 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE, REJECTED
+from distinv.cli.serving.web import require_web
 from distinv.errors import ConfigError, DistinvError, InsufficientStock, LogUnavailable
 
 if TYPE_CHECKING:
@@ -52,7 +51,7 @@ _ITEMS = {
 _SCARCE = ("85123A", "22423")
 """Items that start with too little stock, so that some orders are rejected."""
 _CALLERS_PER_TILL = 4
-_DOWNTIME_S = 15
+_LOG_REMOVAL_S = 15
 
 
 def add_to(commands: Commands) -> None:
@@ -62,6 +61,12 @@ def add_to(commands: Commands) -> None:
         description="Start real servers on this machine, sell orders from concurrent callers, "
         "kill the leader halfway through, and check that nothing was lost or sold "
         "twice.",
+    )
+    parser.add_argument(
+        "--web",
+        action="store_true",
+        help="instead of placing --orders, run a sample shop and serve its live page on this "
+        "machine until Ctrl-C; Enter kills the leader",
     )
     parser.add_argument("--servers", metavar="N", type=count, default=3, help="number of servers")
     parser.add_argument("--orders", metavar="N", type=count, default=2_000, help="number of orders")
@@ -107,14 +112,20 @@ def add_to(commands: Commands) -> None:
 
 def run(options: argparse.Namespace) -> int:
     narrate: Callable[[str], None] = (lambda text: None) if options.json else say
-    report = run_on(options.backend, partial(_run_scenario, options, narrate))
-    return DONE if report["verdict"] == "ok" else REJECTED
+    if options.web:
+        if options.json:
+            raise ConfigError("--web prints no report; omit --json")
+        require_web()
+    # The HTTP server cannot run on trio. The servers still use the chosen backend.
+    backend = "asyncio" if options.web else options.backend
+    return run_on(backend, partial(_run_scenario, options, narrate))
 
 
 # --- scenario ---------------------------------------------------------------------------------
 
 
-async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None]) -> dict[str, Any]:
+async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None]) -> int:
+    from distinv.cli.trials import demo_shop
     from distinv.testing.processes import ServerProcesses
 
     servers = ServerProcesses(
@@ -138,6 +149,9 @@ async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None])
             else f"{(await servers.leader()).name} is the leader"
         )
         say(f"the cluster has formed; {who}")
+        if options.web:
+            await demo_shop.serve_page(servers, Random(options.seed))
+            return DONE
         workload = Workload(servers, Random(options.seed), options.orders, options.timeout)
         await workload.open()
         say(f"placing {options.orders} orders from {workload.callers} concurrent callers")
@@ -156,8 +170,8 @@ async def _run_scenario(options: argparse.Namespace, say: Callable[[str], None])
         }
         (print_json if options.json else _print_report)(report)
         if options.stay:
-            await _stay(servers, Random(options.seed))
-    return report
+            await demo_shop.stay(servers, Random(options.seed), list(_ITEMS))
+    return REJECTED if problems else DONE
 
 
 async def _use_log(
@@ -181,7 +195,7 @@ async def _use_log(
     await opened.last_index()  # Report a bad URL once, before any server starts.
 
     async def remove() -> None:
-        with anyio.move_on_after(_DOWNTIME_S, shield=True):
+        with anyio.move_on_after(_LOG_REMOVAL_S, shield=True):
             while True:
                 with suppress(LogUnavailable):
                     await opened.destroy()
@@ -192,41 +206,6 @@ async def _use_log(
     stack.push_async_callback(remove)
     servers.log = log
     return None
-
-
-async def _stay(servers: ServerProcesses, random: Random) -> None:
-    """Sell twice a second, restock sold-out items, and restart killed servers."""
-    import anyio
-
-    where = shlex.join(servers.client_arguments)
-    processes = ", ".join([f"{server.name} is pid {server.pid}" for server in servers.servers])
-    async with servers.client("till", timeout=1) as till:
-        for sku in _ITEMS:
-            await till.set_thresholds(sku, reorder_point=20, timeout=30)
-        say(
-            "",
-            "the servers keep running until Ctrl-C. In another terminal, run one of these "
-            "commands:",
-            to=sys.stderr,
-        )
-        say(f"  distinv web {where}", f"  distinv top {where}", to=sys.stderr)
-        say(f"then kill a server ({processes}); it restarts after {_DOWNTIME_S} s", to=sys.stderr)
-        last_seen: dict[str, float] = {}
-        while True:
-            now, sku = anyio.current_time(), random.choice(list(_ITEMS))
-            for server in servers.servers:
-                if server.running:
-                    last_seen[server.name] = now
-                elif now - last_seen.setdefault(server.name, now) > _DOWNTIME_S:
-                    server.launch()
-                    say(f"{server.name} restarted with pid {server.pid}", to=sys.stderr)
-            # The cluster may be down, or the user may have changed the items.
-            with suppress(DistinvError):
-                if available := await till.available(sku):
-                    await till.purchase({sku: min(available, random.randint(1, 6))})
-                elif random.random() < 0.3:
-                    await till.receive({sku: 48})
-            await anyio.sleep(0.5)
 
 
 class Killer:

@@ -1,0 +1,139 @@
+"""The shop that keeps trading for `distinv demo --web` and `distinv demo --stay`."""
+
+from __future__ import annotations
+
+import os
+import select
+import shlex
+import signal
+import sys
+from contextlib import suppress
+from itertools import count
+from random import Random
+
+import anyio
+
+from distinv.cli.options import background_tasks
+from distinv.cli.output import say
+from distinv.cli.serving.web import http_server, listen
+from distinv.client.client import InventoryClient
+from distinv.client.live import LiveStock
+from distinv.errors import ConfigError, DistinvError
+from distinv.testing.processes import ServerProcesses
+
+_STOCK = {
+    "20725": ("Lunch bag, red spots", 140),
+    "21212": ("Paper cake cases, pack of 72", 260),
+    "21730": ("Star T-light holder", 18),
+    "22086": ("Paper chain kit", 95),
+    "22423": ("Regency cakestand", 0),
+    "22720": ("Cake tins, set of 3", 64),
+    "22960": ("Jam making set with jars", 47),
+    "23298": ("Spotty bunting", 120),
+    "47566": ("Party bunting", 210),
+    "71053": ("Metal lantern", 14),
+    "84879": ("Painted bird ornament", 320),
+    "85123A": ("Hanging heart holder", 180),
+}
+"""The name and the opening quantity of each item."""
+_REORDER_POINT = 20
+_DOWNTIME_S = 15
+_POLL_S = 0.1
+
+
+async def serve_page(servers: ServerProcesses, random: Random) -> None:
+    """Stock the shop, and serve its page on loopback until the process is told to stop."""
+    from distinv.web.app import LOOPBACK_HOSTS, make_app
+
+    async with servers.client("stockroom", timeout=30) as stockroom:
+        await _stock_up(stockroom)
+    async with (
+        servers.client("page") as client,
+        LiveStock(client) as stock,
+        background_tasks() as tasks,
+    ):
+        app = make_app(client, stock=stock, hosts=LOOPBACK_HOSTS, direct=True)
+        server = http_server(app, signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+        try:
+            listening = listen("127.0.0.1:8080")
+        except ConfigError:
+            listening = listen("127.0.0.1:0")
+        say("", f"open http://127.0.0.1:{listening.getsockname()[1]}/?servers=1", "")
+        say(f"press Enter to kill {'a server' if servers.log else 'the leader'}, or Ctrl-C to stop")
+        tasks.start_soon(_trade, servers, random, list(_STOCK))
+        tasks.start_soon(_kill_on_enter, servers)
+        await server.serve(sockets=[listening])
+
+
+async def stay(servers: ServerProcesses, random: Random, skus: list[str]) -> None:
+    """Keep trading in items that exist, and explain how to connect."""
+    where = shlex.join(servers.client_arguments)
+    processes = ", ".join([f"{server.name} is pid {server.pid}" for server in servers.servers])
+    for sku in skus:
+        await servers.watcher.set_reorder_point(sku, _REORDER_POINT, timeout=30)
+    say(
+        "",
+        "the servers keep running until Ctrl-C. In another terminal, run one of these commands:",
+        f"  distinv web {where}",
+        f"  distinv top {where}",
+        f"then kill a server ({processes}); it restarts after {_DOWNTIME_S} s",
+        to=sys.stderr,
+    )
+    await _trade(servers, random, skus)
+
+
+async def _stock_up(client: InventoryClient) -> None:
+    for sku, (name, _) in _STOCK.items():
+        await client.put_item(sku, name=name)
+        await client.set_reorder_point(sku, _REORDER_POINT)
+    opening = {sku: quantity for sku, (_, quantity) in _STOCK.items() if quantity}
+    await client.receive(opening, reference="DN-1000")
+    await client.put_location("stockroom")
+    await client.transfer({"21212": 100, "84879": 120}, "main", "stockroom")
+    await client.reserve({"47566": 12, "22086": 4}, reference="WEB-501", ttl=3600)
+    await client.backorder({"22423": 2}, reference="WEB-502")
+
+
+async def _trade(servers: ServerProcesses, random: Random, skus: list[str]) -> None:
+    """Sell twice a second, restock sold-out items, and restart killed servers."""
+    last_seen: dict[str, float] = {}
+    async with servers.client("till", timeout=1) as till:
+        for number in count(1001):
+            now, sku = anyio.current_time(), random.choice(skus)
+            for server in servers.servers:
+                if server.running:
+                    last_seen[server.name] = now
+                elif now - last_seen.setdefault(server.name, now) > _DOWNTIME_S:
+                    server.launch()
+                    say(f"{server.name} restarted with pid {server.pid}", to=sys.stderr)
+            # The cluster may be down, or the user may have changed the items.
+            with suppress(DistinvError):
+                if available := (await till.level(sku)).available:
+                    lines = {sku: min(available, random.randint(1, 4))}
+                    await till.purchase(lines, reference=f"R-{number}")
+                elif random.random() < 0.2:
+                    await till.receive({sku: 96}, reference=f"DN-{number}")
+            await anyio.sleep(0.5)
+
+
+async def _kill_on_enter(servers: ServerProcesses) -> None:
+    """Kill the leader for each line of input. The demo continues if the input ends."""
+    while await _wait_for_enter():
+        try:
+            leader = await servers.leader(timeout=5)
+            await leader.kill()
+            say(f"killed {leader.name} with SIGKILL; it restarts in {_DOWNTIME_S} s")
+            if not servers.log:
+                say(f"{(await servers.leader(timeout=5)).name} has taken over as leader")
+        except DistinvError:
+            say("there is no leader: sales resume when a majority of the servers is back")
+
+
+async def _wait_for_enter() -> bool:
+    """Return False at the end of the input. A thread that blocks on it would delay the exit."""
+    with suppress(OSError):
+        while sys.stdin is not None:
+            await anyio.sleep(_POLL_S)
+            if select.select([sys.stdin], [], [], 0)[0]:
+                return bool(os.read(sys.stdin.fileno(), 1024))
+    return False
