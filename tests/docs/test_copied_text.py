@@ -26,7 +26,10 @@ def test_http_page_shows_the_nginx_configuration() -> None:
 
 def test_verification_page_shows_a_transcript() -> None:
     transcript = (ROOT / "tests/transcripts/matching-entries.txt").read_text("utf-8")
-    assert f"```text\n{transcript}```\n" in (DOCS / "extend/contributing.md").read_text("utf-8")
+    section = (DOCS / "extend/contributing.md").read_text("utf-8").split("### Transcripts")[1]
+    excerpt = section.split("```text\n")[1].split("```")[0]
+    assert excerpt.startswith("> ")
+    assert excerpt in transcript
 
 
 # --- plugin interfaces ----------------------------------------------------------------------------

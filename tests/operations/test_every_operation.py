@@ -209,7 +209,7 @@ def test_operation_may_be_late_exactly_if_it_declares_so(declared):
 
 
 def test_guide_passes_every_required_argument_of_a_declaration():
-    guide = MANUAL.with_name("contributing.md").read_text("utf-8")
+    guide = (MANUAL.parents[1] / "extend/contributing.md").read_text("utf-8")
     example = guide.partition("@operation(")[2].partition(")")[0]
     signature(d.operation).bind(**dict.fromkeys(re.findall(r"(\w+)=", example)))
 

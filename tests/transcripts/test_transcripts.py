@@ -60,7 +60,7 @@ def test_required_transcripts_exist() -> None:
 
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
 def test_transcript_is_listed_in_the_documentation(path: Path) -> None:
-    page = HERE.parents[1] / "docs" / "extend/contributing.md"
+    page = HERE / "README.md"
     assert f"`{path.stem}`" in page.read_text("utf-8")
 
 
