@@ -35,6 +35,7 @@ PROJECT = "distinv"
 
 hookspec = pluggy.HookspecMarker(PROJECT)
 hookimpl = pluggy.HookimplMarker(PROJECT)
+"""Decorator that marks a function of a plugin as the implementation of a hook."""
 
 Factory = TypeVar("Factory")
 Named: TypeAlias = Mapping[str, Factory] | Iterable[tuple[str, Factory]]

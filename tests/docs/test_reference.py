@@ -1,13 +1,10 @@
-"""Tests that the manual's tables and the API reference match the source."""
+"""Tests that the manual's handwritten tables match the source."""
 
 from __future__ import annotations
 
 import ast
 import inspect
 import re
-import shutil
-import subprocess
-import sys
 from pathlib import Path
 from typing import get_args
 
@@ -16,16 +13,11 @@ from documents import DOCS, documented_blocks, table
 
 import distinv
 from distinv import errors
-from distinv.api import calls, query_builders
 from distinv.files.reading.import_rows import FILE_KINDS, kind_of
 from distinv.inventory.database import schema
 from distinv.inventory.protocol import commands, queries
 from distinv.plugins import hookspecs
 from distinv.wire import batch, frame, messages
-
-sys.path.insert(0, str(DOCS / "_ext"))
-
-import from_source
 
 
 def code(cell: str) -> str:
@@ -125,63 +117,6 @@ def test_return_type_of_hooks_is_documented() -> None:
     assert f"`Named[Factory]` is `{alias}`" in (DOCS / "extend/plugins.md").read_text("utf-8")
 
 
-# --- configuration ----------------------------------------------------------------------------
-
-SETTINGS = re.compile(r"^```\{settings\} (\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-
-
-def test_every_setting_has_a_value_and_one_reason() -> None:
-    documented = dict(SETTINGS.findall((DOCS / "reference/configuration.md").read_text("utf-8")))
-    assert documented.keys() == {"Timing", "SharedLimits", "Limits", "Network", "FaultSettings"}
-    for name, body in documented.items():
-        reasons = from_source.reasons_of(body.splitlines())
-        # This raises if a reason is missing or duplicated.
-        made = from_source.settings_table(name, reasons)
-        assert len(made.splitlines()) == 2 + len(from_source.settings(name))
-
-
-@pytest.mark.parametrize(
-    ("reasons", "message"),
-    [
-        ({}, "client_backoff_floor_us has 0 reasons"),
-        ({"heartbeat_us": "twice"}, "heartbeat_us has 2 reasons"),
-        ({"gone_us": "was removed"}, "has no gone_us"),
-    ],
-)
-def test_settings_table_rejects_missing_and_duplicate_reasons(
-    monkeypatch: pytest.MonkeyPatch, reasons: dict[str, str], message: str
-) -> None:
-    found = [
-        from_source.Setting("heartbeat_us", "50 ms", "it lives"),
-        from_source.Setting("client_backoff_floor_us", "20 ms", ""),
-    ]
-    monkeypatch.setattr(from_source, "settings", lambda name: found)
-    with pytest.raises(ValueError, match=message):
-        from_source.settings_table("Timing", reasons)
-
-
-def test_settings_are_shown_in_readable_units() -> None:
-    settings = [*from_source.settings("SharedLimits"), *from_source.settings("Limits")]
-    shown = {setting.name: setting.value for setting in settings}
-    assert shown["session_kept_us"] == "24 h"
-    assert shown["keys_kept_us"] == "7 days"
-    assert shown["message_bytes"] == "4 MiB"
-    assert shown["level_max"] == "2⁶³ − 1"
-    assert shown["lines_per_command"] == "5,000"
-
-
-# --- the command line -------------------------------------------------------------------------
-
-
-def test_every_command_is_documented_with_its_options() -> None:
-    text = (DOCS / "reference/cli.md").read_text("utf-8")
-    documented = re.findall(r"^### `distinv (\S+)`$", text, re.MULTILINE)
-    assert sorted(documented) == sorted(from_source.command_parsers())
-    tables = re.findall(r"^```\{command-options\} (\S+)$", text, re.MULTILINE)
-    with_options = [name for name in documented if from_source.command_options(name)]
-    assert sorted(tables) == sorted([*with_options, "network", "client"])
-
-
 # --- the library ------------------------------------------------------------------------------
 
 
@@ -208,52 +143,6 @@ def test_file_kind_table_lists_every_kind_with_its_columns() -> None:
     assert documented == {
         kind.name: (" ".join(kind.wanted.needed), sorted(kind.wanted.allowed)) for kind in kinds
     }
-
-
-def test_every_public_name_is_in_the_reference() -> None:
-    text = (DOCS / "reference/api.md").read_text("utf-8")
-    documented = set(re.findall(r"^\.\. auto\w+:: distinv\.(\w+)$", text, re.MULTILINE))
-    in_tables = {name for name in distinv.__all__ if hasattr(errors, name)}
-    assert "automodule:: distinv.errors" in text
-    assert sorted(set(distinv.__all__) - in_tables) == sorted(documented - {"errors"})
-
-
-@pytest.fixture(scope="module")
-def sphinx_reference(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Return the API reference, rendered by Sphinx as one line of text."""
-    pytest.importorskip("sphinx")
-    source = tmp_path_factory.mktemp("reference")
-    shutil.copy(DOCS / "reference/api.md", source / "index.md")
-    build = [sys.executable, "-m", "sphinx", "-Q", "-b", "text", "-c", DOCS, source, source / "out"]
-    subprocess.run(build, check=True)
-    return " ".join((source / "out" / "index.txt").read_text("utf-8").split())
-
-
-def test_sphinx_shows_no_internals_as_defaults(sphinx_reference: str) -> None:
-    assert re.findall(r"attr_dict\[|NOTHING|= ?<\w+", sphinx_reference) == []
-
-
-def test_sphinx_shows_each_derived_method_once_with_its_signature(sphinx_reference: str) -> None:
-    for name, builder in (calls.BUILDERS | query_builders.BUILDERS).items():
-        parameters = "[^()]*?".join(
-            rf"\b{each}: " for each in inspect.signature(builder).parameters
-        )
-        summary = " ".join(str(builder.__doc__).replace("`", '"').split()[:5])
-        entry = rf"(\S+ \S*)\b{name}\([*, ]*{parameters}\S+\) -> [^(]*?"
-        assert re.findall(entry + re.escape(summary), sphinx_reference) == [
-            "async InventoryClient."
-        ]
-
-
-def test_reference_lists_every_client_method_once() -> None:
-    text = (DOCS / "reference/api.md").read_text("utf-8")
-    listed = re.findall(r"^\.\. auto\w+:: distinv\.InventoryClient\.(\w+)$", text, re.MULTILINE)
-    current = [
-        name
-        for name, member in inspect.getmembers(distinv.InventoryClient)
-        if not name.startswith("_") and ":meta private:" not in member.__doc__
-    ]
-    assert sorted([*listed, "open", "aclose"]) == current
 
 
 def test_changelog_has_a_section_for_the_version() -> None:

@@ -25,7 +25,11 @@ MARKS = (
 )
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+# The blocks of the API reference are copied from the source.
+WRITTEN = [page for page in PAGES if page.name != "api.md"]
+
+
+@pytest.mark.parametrize("page", WRITTEN, ids=lambda page: page.name)
 def test_every_python_block_in_the_docs_says_how_it_is_tested(page: Path) -> None:
     for block in blocks(page):
         assert block.mark.partition(" ")[0] in MARKS, str(block)

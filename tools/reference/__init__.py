@@ -1,0 +1,1 @@
+"""The parts and templates of `tools/generate_reference.py`."""
