@@ -131,14 +131,3 @@ def test_example_is_short_and_imports_only_public_names(path: Path) -> None:
         if isinstance(node, ast.ImportFrom) and node.module.startswith("distinv"):
             assert not node.module.startswith("distinv.testing")
             assert {f"{node.module}.{each.name}" for each in node.names} <= public
-
-
-def test_every_scenario_also_runs_from_its_released_path() -> None:
-    """Python resolves the link, so a script still finds the helper modules beside it."""
-    scripts = [
-        path
-        for path in (EXAMPLES / "scenarios").glob("*.py")
-        if 'if __name__ == "__main__"' in path.read_text("utf-8")
-    ]
-    assert len(scripts) == 13
-    assert [(EXAMPLES / path.name).resolve() for path in scripts] == [p.resolve() for p in scripts]

@@ -42,8 +42,8 @@ RunExample = Callable[..., dict[str, Any]]
 
 
 def command(script: str, *arguments: object) -> list[str]:
-    """Return a command that runs a scenario through its link in `examples/`."""
-    return [sys.executable, str(ROOT / "examples" / script), *map(str, arguments)]
+    """Return a command that runs a scenario."""
+    return [sys.executable, str(ROOT / "examples" / "scenarios" / script), *map(str, arguments)]
 
 
 def environment() -> dict[str, str]:

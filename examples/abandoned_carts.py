@@ -1,1 +1,0 @@
-scenarios/abandoned_carts.py

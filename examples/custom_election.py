@@ -1,1 +1,0 @@
-scenarios/custom_election.py

@@ -1,1 +1,0 @@
-scenarios/flash_sale_baskets.py

@@ -1,1 +1,0 @@
-scenarios/grow_and_shrink.py

@@ -1,1 +1,0 @@
-scenarios/lost_majority.py

@@ -1,1 +1,0 @@
-scenarios/nightly_import.py

@@ -1,1 +1,0 @@
-scenarios/offline_till.py

@@ -1,1 +1,0 @@
-scenarios/online_retail.py

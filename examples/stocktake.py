@@ -1,1 +1,0 @@
-scenarios/stocktake.py

@@ -1,1 +1,0 @@
-scenarios/till.py

@@ -1,1 +1,0 @@
-scenarios/two_clusters.py
