@@ -16,7 +16,6 @@ from cluster_kit import MemoryCluster, running
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database import check, snapshot
-from distinv.runtime.maintenance import backup as module
 from distinv.runtime.maintenance.backup import back_up
 from distinv.runtime.maintenance.recovery import inspect, recover
 from distinv.runtime.maintenance.restore import restore
@@ -146,7 +145,7 @@ def test_backup_retries_if_the_store_is_replaced(
             shutil.copy(store, tmp_path / "new")
             (tmp_path / "new").replace(store)
 
-    monkeypatch.setattr(module, "copy_store", meanwhile)
+    monkeypatch.setattr("distinv.runtime.maintenance.copies.copy_store", meanwhile)
     assert back_up(node, tmp_path / "backup").seq == 2
     assert len(copied) == 2
     assert copied[0] != copied[1]
