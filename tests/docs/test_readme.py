@@ -35,6 +35,7 @@ def private_config() -> config.Config:
 def test_quick_start_has_two_one_line_commands() -> None:
     demo, test = commands(TEXT).values()
     assert demo.endswith("distinv demo")
+    assert "'.[cli,web]'" in demo, "the README goes on to `demo --web`"
     assert test.endswith("-m pytest -n auto")
 
 

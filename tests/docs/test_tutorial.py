@@ -105,8 +105,7 @@ class Reader:
     def page_is_current(self) -> bool:
         """Return whether the shop's copy of the stock has caught up with the cluster."""
         levels = self.program["inventory"].list_levels()
-        found: bool = self.program["available"] == {each.sku: each.available for each in levels}
-        return found
+        return all(self.program["stock"].available(each.sku) == each.available for each in levels)
 
     def end(self) -> None:
         if "inventory" in self.program:
@@ -130,8 +129,6 @@ def reader(
     reader.end()
 
 
-# The program's thread watches until the client is closed.
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
 def test_tutorial_output_matches_the_page(reader: Reader) -> None:
     for block in _BLOCK.finditer(PAGE.read_text("utf-8")):
         match block["language"]:

@@ -1,4 +1,8 @@
-"""Servers on an imitation of macOS. docs/start/limits.md lists what the imitation leaves out."""
+"""Servers on an imitation of macOS.
+
+The imitation leaves out power failures, APFS, Apple's SQLite, traffic between machines, IPv6, the
+firewall and system sleep.
+"""
 
 from __future__ import annotations
 
