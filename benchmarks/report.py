@@ -11,14 +11,11 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from benchmarks import goals, machine, orders, ratios
+from benchmarks import machine, orders, ratios
 from benchmarks.figures import show_figures
 from benchmarks.parts import PARTS, parts_of, show_part
 
 NO_PLOTS = "plots require matplotlib; run pip install -e '.[benchmarks]', then use --plot"
-MISSED_GOALS = (
-    'For the missed goals, "Where the time goes" in `docs/run/benchmarks.md` gives the profile.'
-)
 TITLES = {
     "orders": "Orders compared with PostgreSQL",
     "workers": "Worker processes compared with PostgreSQL",
@@ -36,6 +33,12 @@ TITLES = {
     "backends": "asyncio and trio",
     "transports": "TCP compared with UDP",
     "switching": "Switching strategies under load",
+    "shared-log": "Logs in PostgreSQL and NATS",
+    "partitions": "Partitions",
+    "multicast": "Multicast strategies",
+    "web": "HTTP API",
+    "import": "Imports",
+    "catalog": "Memory of the HTTP API",
     "calls": "Function calls per sale",
 }
 """Section titles, by part name."""
@@ -86,10 +89,6 @@ def markdown(results: dict[str, Any], pictures: Sequence[str]) -> Iterator[str]:
         "on the machine and its load, so rely on ratios rather than absolute values. Each section "
         "says when and where it was measured."
     )
-    if table := goals.markdown(results):
-        yield from ("", "## Goals", "", *table)
-        if any(goals.MISSED in line for line in table):
-            yield from ("", MISSED_GOALS)
     if "orders" in results:
         yield from ("", "## Summary: distinv and PostgreSQL", "", *orders.markdown(results))
     if measured := list(ratios.measured(results)):
