@@ -41,7 +41,7 @@ from distinv.plugins.manager import Plugins
 from distinv.runtime.driver import Driver
 from distinv.runtime.observers import ObserverGroup
 from distinv.runtime.resources import Plan
-from distinv.runtime.startup import Opened, open_server
+from distinv.runtime.startup import open_server
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.sharedlog.api import LogFactory
@@ -169,7 +169,7 @@ class Cluster:
             log=None if log is None else registry.log(log, self._name),
         )
         self._stack = AsyncExitStack()
-        self._opened: Opened | None = None
+        self._driver: Driver | None = None
         self._failure_raised = False
         self._stopping = False
 
@@ -188,13 +188,13 @@ class Cluster:
                 or this object was already entered.
             PluginError: A plugin failed to start.
         """
-        if self._opened is not None:
+        if self._driver is not None:
             raise ConfigError("a Cluster can be entered only once; create a new instance")
         require_running_clock()
         async with AsyncExitStack() as stack:
-            self._opened = await open_server(self._plan, stack)
+            self._driver = Driver(await open_server(self._plan, stack))
             group = await stack.enter_async_context(anyio.create_task_group())
-            group.start_soon(self._opened.driver.run)
+            group.start_soon(self._driver.run)
             self._stack = stack.pop_all()
         return self
 
@@ -357,7 +357,7 @@ class Cluster:
     @property
     def address(self) -> Address:
         """The (host, port) that this server is bound to. The host may be 0.0.0.0."""
-        return self._require_opened().address
+        return self._require_driver().address
 
     @property
     def is_leader(self) -> bool:
@@ -391,15 +391,12 @@ class Cluster:
 
     # --- internals ------------------------------------------------------------------------------
 
-    def _require_opened(self) -> Opened:
-        if self._opened is None:
+    def _require_driver(self) -> Driver:
+        if self._driver is None:
             raise ConfigError(
                 "the Cluster has not been entered; use `async with Cluster(...) as cluster`"
             )
-        return self._opened
-
-    def _require_driver(self) -> Driver:
-        return self._require_opened().driver
+        return self._driver
 
     @property
     def _participates(self) -> bool:

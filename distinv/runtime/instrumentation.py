@@ -122,9 +122,9 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         stalled_us=engine.control.commits.stalled_us,
         disk=engine.control.disk,
         limit_use=engine.machine.limit_use(),
-        store_problem=engine.control.maintenance.problem,
+        store_problem=engine.maintenance.problem,
         withdrawn=node.withdrawn,
-        repairs=engine.control.maintenance.repairs,
+        repairs=engine.maintenance.repairs,
     )
 
 

@@ -35,8 +35,8 @@ from distinv.inventory.database.snapshot import (
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.state.horizon import Horizon
 from distinv.inventory.state.ledger_blocks import LedgerReader
+from distinv.server.context import Stores
 from distinv.server.engine import Engine
-from distinv.server.store.maintenance import Stores
 from distinv.sharedlog.events import SnapshotDiffers
 from distinv.storage.failures import disk_failure
 
@@ -115,7 +115,7 @@ def replace_store(
         return True
     else:
         snapshots.discard()
-        engine.not_installed()
+        engine.maintenance.fetch.stop()
     return False
 
 

@@ -1,4 +1,4 @@
-"""Server startup: open the data directory, store and network, and build the engine and driver.
+"""Server startup: open the data directory, store and network, and build the engine.
 
 The data directory is opened before the network, because two servers must never share it. A startup
 failure is reported as a one-line error before the server participates in the cluster, and
@@ -7,14 +7,18 @@ everything opened so far is closed.
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack
+from collections import deque
+from contextlib import AsyncExitStack, suppress
+from functools import partial
 
-from attrs import define, frozen
+import anyio
+from attrs import define, field
 
 from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv._util.eventloop import close_shielded
 from distinv._util.hosts import format_address
+from distinv.config import SECOND
 from distinv.discovery.api import Discovery, DiscoveryContext
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.discovery.medium import medium_problem
@@ -22,20 +26,21 @@ from distinv.discovery.static import StaticDiscovery
 from distinv.entry import NodeId
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import decode_command_untrusted
-from distinv.runtime.driver import Driver
-from distinv.runtime.identity_check import run_identity_check
-from distinv.runtime.instrumentation import Measurements
 from distinv.runtime.maintenance.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, archive_and_reopen, open_resources
 from distinv.server.admin.cluster_keys import make_endpoint
-from distinv.server.engine import Engine
+from distinv.server.backend import Backend
+from distinv.server.context import Context
+from distinv.server.engine import Engine, Start
 from distinv.server.peers.dissolving import ResetReason
 from distinv.server.peers.identity_check import IdentityCheck
+from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
 from distinv.transport.addresses import Binding, choose_binding, group_of, own_addresses
 from distinv.transport.api import (
     Address,
+    Datagram,
     GroupListener,
     GroupTransport,
     Transport,
@@ -44,18 +49,72 @@ from distinv.transport.api import (
 )
 from distinv.transport.hosting import open_transport
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.keyring import Keyring
 
 
-@frozen
-class Opened:
-    driver: Driver
-    address: Address
-    """The bound address. The host may be 0.0.0.0."""
+@define(eq=False)
+class RuntimeContext:
+    """An opened server: its engine, and the I/O that a `Driver` connects to the engine."""
+
+    plan: Plan
+    resources: Resources
+    log: SharedLog | None
+    transport: Transport = field(init=False)
+    discovery: Discovery = field(init=False)
+    backend: Backend | None = field(init=False)
+    engine: Engine = field(init=False)
+
+    async def renew(self, reason: ResetReason) -> None:
+        """Archive the data, and replace `resources` and `engine` with uninitialized ones."""
+        self.resources = await archive_and_reopen(self.plan, self.resources, reason)
+        self.start_engine(random_id(), joins=reason.successor)
+
+    def start_engine(self, boot: int, *, joins: int = 0) -> None:
+        plan, resources = self.plan, self.resources
+        context = Context(
+            settings=plan.settings,
+            timing=plan.config.timing,
+            limits=plan.config.limits,
+            random=plan.random,
+            endpoint=self.new_endpoint(resources.recovered.node or random_id(), boot),
+            targets=self.discovery.targets,
+            group=self._group() if isinstance(self.transport, GroupTransport) else None,
+            keyring=resources.keyring,
+            election=plan.election,
+            multicast=plan.multicast,
+            machine=resources.machine,
+            check_command=decode_command_untrusted,
+            stores=resources.snapshots,
+            read_log=resources.storage.read,
+        )
+        start = Start(
+            resources.recovered, monotonic_us(), resources.damage, resources.remembered, joins
+        )
+        self.engine = resources.engine = Engine(context, start, self.backend)
+
+    def new_endpoint(self, node: NodeId, boot: int) -> Endpoint:
+        plan, keyring, payload = self.plan, self.resources.keyring, self.transport.payload_bytes
+        endpoint = make_endpoint(node, boot, keyring, plan.config, plan.random, payload)
+        endpoint.is_reliable = reliability_of(self.transport)
+        return endpoint
+
+    def _group(self) -> Address:
+        plan, host = self.plan, self.transport.address[0]
+        return group_of(plan.settings.cluster_name, plan.key, plan.config.network, host)
+
+    def join_group(self) -> GroupListener | None:
+        """Join the multicast group, or log a warning and return None."""
+        assert isinstance(self.transport, GroupTransport)
+        try:
+            return self.transport.join_group(self._group())
+        except Exception as problem:  # A switch makes all servers join at once, so none may stop.
+            self.plan.observer_group.log(
+                f"{problem}; this server will receive messages by unicast instead", "warning"
+            )
+            return None
 
 
-async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
-    """Open a server and register its cleanup on `stack`. The caller must run the driver.
+async def open_server(plan: Plan, stack: AsyncExitStack) -> RuntimeContext:
+    """Open a server and register its cleanup on `stack`. The caller must run a driver.
 
     Raises ConfigError, PluginError or StorageError. If another process is running with the id
     stored in the directory, the error is IdentityInUse, a subclass of StorageError.
@@ -73,56 +132,18 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         log = await plan.log.open()
         stack.push_async_callback(close_shielded, log)
     stack.callback(inherit_owner, plan.data_dir)
-    holder = _Holder(await open_resources(plan))
-    stack.callback(holder.close)
-    transport, discovery = await _open_network(plan, binding, stack)
-    name = plan.settings.cluster_name
-    boot, found = random_id(), holder.resources.recovered.node
-    if found is not None:
-        check = _make_identity_check(
-            plan, holder.resources.keyring, found, boot, transport, discovery
-        )
-        await run_identity_check(check, transport, discovery)
-    plan.observer_group.log(
-        f"listening on {format_address(transport.address)} as a server of cluster {name!r}"
-    )
-    shared_log = _log_settings(plan, binding, transport)
-    engine = _make_engine(plan, holder.resources, boot, transport, discovery, shared_log)
-
-    async def renew(reason: ResetReason) -> Resources:
-        resources = holder.resources = await archive_and_reopen(plan, holder.resources, reason)
-        _make_engine(
-            plan, resources, random_id(), transport, discovery, shared_log, joins=reason.successor
-        )
-        return resources
-
-    driver = Driver(
-        engine=engine,
-        transport=transport,
-        discovery=discovery,
-        storage=holder.resources.storage,
-        observer_group=plan.observer_group,
-        config=plan.config,
-        snapshots=holder.resources.snapshots,
-        renew=renew,
-        in_memory=holder.resources.inline,
-        join_group=lambda: _join_group(plan, transport),
-        log=log,
-        # `renew` replaces the resources, so look them up on each call.
-        on_applied=lambda: holder.resources.mark_applied(),
-        measurements=Measurements(monotonic_us) if plan.observer_group.attentive else None,
-    )
-    return Opened(driver, transport.address)
-
-
-@define
-class _Holder:
-    """Holds the server's current resources, so that the right ones are closed after a reset."""
-
-    resources: Resources
-
-    def close(self) -> None:
-        self.resources.close()
+    context = RuntimeContext(plan, await open_resources(plan), log)
+    stack.callback(lambda: context.resources.close())  # `renew` replaces the resources.
+    context.transport, context.discovery = await _open_network(plan, binding, stack)
+    boot, node = random_id(), context.resources.recovered.node
+    if node is not None:
+        await _check_identity(context, node, boot)
+    address, name = format_address(context.transport.address), plan.settings.cluster_name
+    plan.observer_group.log(f"listening on {address} as a server of cluster {name!r}")
+    settings = _log_settings(plan, binding, context.transport)
+    context.backend = None if settings is None else shared_log_backend(settings)
+    context.start_engine(boot)
+    return context
 
 
 # --- the network ------------------------------------------------------------------------------
@@ -175,56 +196,20 @@ def _log_settings(plan: Plan, binding: Binding, transport: Transport) -> LogSett
     return LogSettings(plan.log.label, lambda: [(host, port)], advertised=True)
 
 
-def _group_of(plan: Plan, transport: Transport) -> Address | None:
-    if not isinstance(transport, GroupTransport):
-        return None
-    return group_of(plan.settings.cluster_name, plan.key, plan.config.network, transport.address[0])
+# --- the identity check -----------------------------------------------------------------------
 
 
-def _join_group(plan: Plan, transport: Transport) -> GroupListener | None:
-    """Join the multicast group, or return None if that fails.
+async def _check_identity(context: RuntimeContext, node: NodeId, boot: int) -> None:
+    """Raise IdentityInUse if a running server has this id, as after copying a data directory.
 
-    A server that cannot join still works, because it receives messages by unicast instead.
+    Unrelated datagrams are dropped during the check; their senders will resend them. Transport and
+    discovery errors are ignored here, because the driver reports them later.
     """
-    group = _group_of(plan, transport)
-    assert isinstance(transport, GroupTransport)
-    assert group is not None
-    try:
-        return transport.join_group(group)
-    except Exception as problem:  # A switch makes all servers join at once, so none may stop.
-        plan.observer_group.log(
-            f"{problem}; this server will receive messages by unicast instead", "warning"
-        )
-        return None
-
-
-def _make_endpoint(
-    plan: Plan, keyring: Keyring | None, node: NodeId, boot: int, transport: Transport
-) -> Endpoint:
-    endpoint = make_endpoint(node, boot, keyring, plan.config, plan.random, transport.payload_bytes)
-    endpoint.is_reliable = reliability_of(transport)
-    return endpoint
-
-
-def _make_identity_check(
-    plan: Plan,
-    keyring: Keyring | None,
-    node: NodeId,
-    boot: int,
-    transport: Transport,
-    discovery: Discovery,
-) -> IdentityCheck:
-    """Create the startup check that detects duplicate server ids.
-
-    Copying a data directory produces two servers with the same id.
-    """
-    temporary_id, temporary_boot = random_id(), random_id()
-    return IdentityCheck(
+    plan, transport, discovery = context.plan, context.transport, context.discovery
+    check = IdentityCheck(
         node=node,
         boot=boot,
-        make_endpoint=lambda: _make_endpoint(
-            plan, keyring, temporary_id, temporary_boot, transport
-        ),
+        make_endpoint=partial(context.new_endpoint, random_id(), random_id()),
         targets=discovery.targets,
         timing=plan.config.timing,
         limits=plan.config.limits,
@@ -232,43 +217,37 @@ def _make_identity_check(
         log=plan.observer_group.log,
         now=monotonic_us(),
     )
+    inbox: deque[Datagram] = deque()
+    received = anyio.Event()
 
+    def deliver(datagram: Datagram) -> None:
+        inbox.append(datagram)
+        received.set()
 
-# --- the engine -------------------------------------------------------------------------------
+    async def read_transport() -> None:
+        with suppress(Exception):
+            while True:
+                for datagram in await transport.receive():
+                    deliver(datagram)
 
+    async def read_discovery() -> None:
+        with suppress(Exception):
+            await discovery.listen(deliver)
 
-def _make_engine(
-    plan: Plan,
-    resources: Resources,
-    boot: int,
-    transport: Transport,
-    discovery: Discovery,
-    shared_log: LogSettings | None,
-    *,
-    joins: int = 0,
-) -> Engine:
-    node_id = resources.recovered.node or random_id()
-    resources.engine = Engine(
-        self_id=node_id,
-        settings=plan.settings,
-        config=plan.config,
-        recovered=resources.recovered,
-        machine=resources.machine,
-        check_command=decode_command_untrusted,
-        read_log=resources.storage.read,
-        endpoint=_make_endpoint(plan, resources.keyring, node_id, boot, transport),
-        election=plan.election,
-        multicast=plan.multicast,
-        targets=discovery.targets,
-        random=plan.random,
-        now=monotonic_us(),
-        make_snapshot=resources.snapshots.maker,
-        snapshot_sink=resources.snapshots,
-        remembered=resources.remembered,
-        joins=joins,
-        group=_group_of(plan, transport),
-        keyring=resources.keyring,
-        damage=resources.damage,
-        backend=None if shared_log is None else shared_log_backend(shared_log),
-    )
-    return resources.engine
+    async with anyio.create_task_group() as group:
+        group.start_soon(read_transport)
+        group.start_soon(read_discovery)
+        while True:
+            now = monotonic_us()
+            while inbox:
+                check.receive(*inbox.popleft(), now)
+            check.on_deadline(now)
+            transport.send(check.flush(now))
+            if check.over(now):
+                break
+            received = anyio.Event()
+            with anyio.move_on_after(max(0, check.deadline() - now) / SECOND):
+                await received.wait()
+        group.cancel_scope.cancel()
+    if check.conflict is not None:
+        raise check.conflict

@@ -28,7 +28,6 @@ from distinv.server.context import Context
 from distinv.server.log.cluster_settings import follow_limits
 from distinv.server.store.comparison import Comparison
 from distinv.server.store.machine import Machine
-from distinv.server.store.maintenance import Maintenance
 from distinv.storage.api import BaseRecord
 from distinv.wire.messages import SAMPLES_MAX
 
@@ -43,20 +42,13 @@ _BATCH_BYTES = 4 << 10
 
 class Applier:
     def __init__(
-        self,
-        context: Context,
-        client_handler: ClientHandler,
-        control: Control,
-        maintenance: Maintenance,
-        watchers: Watchers,
-        machine: Machine,
+        self, context: Context, client_handler: ClientHandler, control: Control, watchers: Watchers
     ) -> None:
         self._context = context
         self._client_handler = client_handler
         self._control = control
-        self._maintenance = maintenance
+        self._maintenance = control.maintenance
         self._watchers = watchers
-        self.machine = machine
         self._is_validated = context.node.owns_log
         self.comparison = Comparison()
         self.alone_with: int | None = None
@@ -72,16 +64,16 @@ class Applier:
         """Time until which the server expects more queries. Each query from a client extends this
         time.
         """
-        follow_limits(context, machine)
+        follow_limits(context)
 
     def on_committed(self, effect: events.Committed, now: int) -> None:
         self.commit = max(self.commit, effect.index)
-        self.waiting = self.machine.position.index < self.commit and not self.is_paused
+        self.waiting = self._context.machine.position.index < self.commit and not self.is_paused
 
     def resume(self) -> None:
         """Continue to apply entries, unless invariant 1 or 6 in `repair.py` forbids it."""
         self.is_paused = not self._context.node.has_store or self._maintenance.is_purging()
-        self.waiting = self.machine.position.index < self.commit and not self.is_paused
+        self.waiting = self._context.machine.position.index < self.commit and not self.is_paused
 
     def _is_only_copy(self, entry: Entry) -> bool:
         """Return whether the entry is new, and no other server can apply it."""
@@ -112,12 +104,8 @@ class Applier:
 
     def apply_next(self, now: int, most: int) -> int:
         """Apply a batch of at most `most` entries, and return their number."""
-        context, machine, client_handler, control = (
-            self._context,
-            self.machine,
-            self._client_handler,
-            self._control,
-        )
+        context, machine = self._context, self._context.machine
+        client_handler, control = self._client_handler, self._control
         pending, before = client_handler.pending > 0, machine.position.index
         has_waiters = pending or client_handler.in_log or control.admin.pending_revocations
         last = before + (1 if has_waiters or not context.node.has_client_data else most)
@@ -140,7 +128,7 @@ class Applier:
             if is_full or is_sampled or is_only_copy or not machine.was_routine:
                 break
         if machine.cluster_settings is not settings or machine.chosen_limits is not chosen:
-            follow_limits(context, machine)
+            follow_limits(context)
         if machine.damage_rejections != rejections:
             self._maintenance.purge(index)
             self.is_paused = True
@@ -173,18 +161,18 @@ class Applier:
 
     def use(self, machine: Machine) -> None:
         """Switch to another machine, and forget everything that came from the old one."""
-        self.machine = machine
+        self._context.machine = machine
         self.comparison.samples.clear()
         self._maintenance.sender.forget()
-        self._client_handler.on_installed(machine)
+        self._client_handler.on_installed()
         self.resume()
 
     def on_installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
         """Switch to `machine`, which was opened on a received snapshot."""
         index = head.position.index
-        self.machine, self.commit = machine, max(self.commit, index)
+        self._context.machine, self.commit = machine, max(self.commit, index)
         self._control.keys.enforce(machine.dropped_keys)
-        follow_limits(self._context, machine)
+        follow_limits(self._context)
         base = BaseRecord(
             head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
         )

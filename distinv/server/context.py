@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
-from attrs import define, field, frozen
+from attrs import define, field
 
 from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.config import Limits, Timing
@@ -17,8 +17,13 @@ from distinv.core.sequencer import Sequencer
 from distinv.election.api import ElectionFactory
 from distinv.entry import Entry, NodeId
 from distinv.multicast.api import MulticastFactory
+from distinv.server.store.machine import Machine
+from distinv.server.store.snapshot_fetch import SnapshotSink
+from distinv.server.store.snapshot_sender import SnapshotSource
+from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
+from distinv.wire.keyring import Keyring
 from distinv.wire.messages import ORDERED
 from distinv.wire.versions import PROTOCOL_VERSIONS
 
@@ -51,35 +56,37 @@ def plugin_random(random: Random) -> Random:
     return Random(random.getrandbits(64))
 
 
-@frozen
-class Context:
-    """The shared objects that an engine passes to its components."""
+class Checked(Protocol):
+    """A command that has passed validation."""
 
-    node: Sequencer
-    endpoint: Endpoint
-    settings: Settings
-    timing: Timing
-    limits: Limits
-    random: Random
-    step: Callable[[events.Event, int], None]
-    """`step(event, now)` passes an event to the node and executes the resulting effects."""
-    update_leadership_view: Callable[[], None]
-    """Callback that refreshes `ClientHandler.view`."""
-    read_log: Callable[[int, int, int], list[Entry]]
-    """`read_log(first, last, bytes_max)` reads entries from storage."""
-    lines: list[events.LogMessage]
-    """The log messages of the current turn."""
+    @property
+    def protocol(self) -> int:
+        """The oldest protocol version that can execute the command."""
+        ...
 
-    def send(self, to: NodeId, message: Any, now: int) -> None:
-        send = self.endpoint.send if type(message) in ORDERED else self.endpoint.send_now
-        send(to, encode(message), now)
 
-    def log(self, text: str, level: str = "info") -> None:
-        self.lines.append(events.LogMessage(level, text))
+CheckCommand = Callable[[bytes], Checked]
+"""Function that decodes an untrusted command, or raises InvalidRequest."""
+
+
+class Stores(SnapshotSink, Protocol):
+    """The driver's part in copying and replacing a store."""
+
+    def maker(self, machine: Any) -> Callable[[], SnapshotSource]:
+        """Return a function that copies the store. Only that function runs in a worker thread."""
+        ...
+
+    def stand_in(self) -> Machine:
+        """Return an empty machine in memory, for a server that has lost its store."""
+        ...
+
+    def mark_outvoted(self) -> None:
+        """Durably record that the store must not be opened again. Raises StorageError."""
+        ...
 
 
 class LeadershipView(msgspec.Struct, frozen=True):
-    """The client handler's view of the current leadership."""
+    """The current leadership, as far as it concerns the requests of clients."""
 
     serving: bool
     transferring: bool
@@ -124,3 +131,50 @@ class LeadershipView(msgspec.Struct, frozen=True):
         else:
             why = f"a server supports only protocol {self.protocol}; upgrade all servers first"
         return f"{what} needs protocol {needed}, but {why}"[:TEXT_CHARS_MAX]
+
+
+@define(kw_only=True, eq=False)
+class Context:
+    """The objects that a server's components share. A driver creates one for each engine."""
+
+    settings: Settings
+    timing: Timing
+    limits: Limits
+    random: Random
+    endpoint: Endpoint
+    targets: Callable[[], Sequence[Address]]
+    """Returns the addresses to send beacons to."""
+    group: Address | None = None
+    """Multicast address that reaches all servers, if the transport has one."""
+    keyring: Keyring | None
+    """The cluster keys. Without a keyring, keys cannot be changed on this server."""
+    election: ElectionFactory
+    multicast: MulticastFactory
+    machine: Machine
+    """The current machine. A snapshot or a repair replaces it, so no component may keep it."""
+    check_command: CheckCommand
+    stores: Stores
+    read_log: Callable[[int, int, int], list[Entry]]
+    """`read_log(first, last, bytes_max)` reads entries from storage."""
+
+    # The engine provides the remaining fields.
+    node: Sequencer = field(init=False)
+    step: Callable[[events.Event, int], None] = field(init=False)
+    """`step(event, now)` passes an event to the node and executes the resulting effects."""
+    view: LeadershipView = field(init=False)
+    update_leadership_view: Callable[[], None] = field(init=False)
+    """Refreshes `view`, which any event on the node makes stale."""
+    lines: list[events.LogMessage] = field(init=False, factory=list)
+    """The log messages of the current turn."""
+
+    @property
+    def usable_protocol(self) -> int:
+        """The newest protocol that all servers support. The log speaks for those that are down."""
+        return max(self.view.protocol, self.machine.cluster_settings.protocol)
+
+    def send(self, to: NodeId, message: Any, now: int) -> None:
+        send = self.endpoint.send if type(message) in ORDERED else self.endpoint.send_now
+        send(to, encode(message), now)
+
+    def log(self, text: str, level: str = "info") -> None:
+        self.lines.append(events.LogMessage(level, text))

@@ -58,7 +58,10 @@ class Effects:
             events.MembersChanged: lambda effect, now: self.announcer.server_list.changed(),
             events.Bootstrapped: self._bootstrapped,
             events.LogMessage: lambda effect, now: context.lines.append(effect),
-            **dict.fromkeys(events.LogRequest.__subclasses__(), self._log_request),
+            **dict.fromkeys(
+                events.LogRequest.__subclasses__(),
+                lambda effect, now: self.log_requests.append(effect),
+            ),
         }
 
     def _multicast(self, effect: events.MulticastMessage, now: int) -> None:
@@ -92,7 +95,7 @@ class Effects:
         self.context.update_leadership_view()
         self.client_handler.on_not_appended(effect.commands, effect.reason)
         if names := [each.name for each in effect.commands if isinstance(each, Revocation)]:
-            self.admin.on_not_appended(names, self.client_handler.view)
+            self.admin.on_not_appended(names)
         if any(isinstance(each, PluginSwitch) for each in effect.commands):
             self.switches.abandon()
 
@@ -105,7 +108,7 @@ class Effects:
         self.context.update_leadership_view()
         if effect.request_id == LEAVE_REQUEST_ID and not effect.done:
             self.leaving.on_rejected(effect.detail, effect.detail)
-        self.admin.on_answered(effect, self.client_handler.view)
+        self.admin.on_answered(effect)
 
     def _probe(self, effect: events.Probe, now: int) -> None:
         if (address := self.context.endpoint.address_of(effect.peer)) is not None:
@@ -114,7 +117,7 @@ class Effects:
     def _leader_changed(self, effect: events.LeaderChanged, now: int) -> None:
         self.context.update_leadership_view()
         self.client_handler.on_leadership(effect.serving)
-        self.admin.on_leadership(self.client_handler.view)
+        self.admin.on_leadership()
         self.switches.abandon()
         server_list = self.announcer.server_list
         server_list.leaderless.on_leader(effect.leader, serving=effect.serving, now=now)
@@ -124,6 +127,3 @@ class Effects:
     def _bootstrapped(self, effect: events.Bootstrapped, now: int) -> None:
         self.context.endpoint.cluster_id = ClusterId(effect.cluster_id)
         self.announcer.announce_by(now)
-
-    def _log_request(self, effect: events.LogRequest, now: int) -> None:
-        self.log_requests.append(effect)

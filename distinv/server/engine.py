@@ -14,48 +14,42 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import groupby
-from random import Random
 from typing import Any, cast
 
 import msgspec
+from attrs import frozen
 
 from distinv._util.hosts import format_address, without_zone
 from distinv._util.throttle import Throttle
-from distinv.config import Config
 from distinv.core import events
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.core.sequencer import Startup
-from distinv.election.api import ElectionFactory
-from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
+from distinv.entry import ClusterId, NodeId, SnapshotHead
 from distinv.errors import BadDatagram, StoreDamaged
-from distinv.multicast.api import MulticastContext, MulticastFactory
 from distinv.server.admin.leaving import Leaving
 from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
-from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
-from distinv.server.clients.handler import CheckCommand, OlderClients
-from distinv.server.clients.permissions import Permissions
+from distinv.server.background_jobs import BackgroundJob
+from distinv.server.clients.handler import for_protocol
 from distinv.server.clients.watchers import Watchers
-from distinv.server.context import Context, LeadershipView, Settings, plugin_random
+from distinv.server.context import Context, LeadershipView
 from distinv.server.effects import Effects
 from distinv.server.log.cluster_settings import SettingsProposer
-from distinv.server.log.multicaster import WRAPPING_BYTES, Multicaster
+from distinv.server.log.multicaster import Multicaster
 from distinv.server.log.running_plugins import RunningPlugins
 from distinv.server.log.ticks import Ticks
 from distinv.server.peers.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.router import ROUTES, WITH_CREDENTIAL, Router
 from distinv.server.store.machine import Machine, StoreDigest
-from distinv.server.store.maintenance import Maintenance, Stores
+from distinv.server.store.maintenance import Maintenance
 from distinv.server.store.repair import Repair
-from distinv.server.store.snapshot_sender import SnapshotSource
 from distinv.storage.api import Recovered
 from distinv.transport.api import Address
 from distinv.wire import messages
 from distinv.wire.bundles import encode_bundled
 from distinv.wire.codec import decode_untrusted
-from distinv.wire.endpoint import Endpoint, Incoming
-from distinv.wire.keyring import Keyring
+from distinv.wire.endpoint import Incoming
 from distinv.wire.versions import Since
 
 
@@ -71,152 +65,70 @@ class Turn(msgspec.Struct, frozen=True):
     """A fully received snapshot. The driver verifies it, installs it and calls `installed`."""
 
 
-class Engine:
-    def __init__(
-        self,
-        *,
-        self_id: NodeId,
-        settings: Settings,
-        config: Config,
-        recovered: Recovered,
-        machine: Machine,
-        check_command: CheckCommand,
-        read_log: Callable[[int, int, int], list[Entry]],
-        endpoint: Endpoint,
-        election: ElectionFactory,
-        multicast: MulticastFactory,
-        targets: Callable[[], Sequence[Address]],
-        random: Random,
-        now: int,
-        make_snapshot: Callable[[Any], Callable[[], SnapshotSource]],
-        snapshot_sink: Stores,
-        remembered: Sequence[Dissolved] = (),
-        joins: int = 0,
-        group: Address | None = None,
-        keyring: Keyring | None = None,
-        backend: Backend | None = None,
-        damage: str = "",
-    ) -> None:
-        """Build the components of a server.
+@frozen
+class Start:
+    """The state from which an engine starts."""
 
-        Args:
-            make_snapshot: Called on the loop; returns a function that copies the store in a thread.
-            snapshot_sink: Storage for the chunks of a snapshot received from another server.
-            remembered: Dissolved clusters that this server belonged to.
-            joins: Id of the cluster that this server is going to join, or 0.
-            group: Multicast address that reaches all servers, if the transport has one.
-            keyring: The cluster keys. Without a keyring, keys cannot be changed on this server.
-            backend: Defaults to the consensus backend, built from `election` and `joins`.
-            damage: The reason why the store could not be opened. `machine` is then a stand-in.
-        """
-        backend = backend or consensus_backend(settings, election, joins)
-        timing, limits = config.timing, config.limits
-        self.self_id = self_id
-        self.endpoint = endpoint
+    recovered: Recovered
+    now: int
+    damage: str = ""
+    """The reason why the store could not be opened. The context's machine is then a stand-in."""
+    remembered: Sequence[Dissolved] = ()
+    """Dissolved clusters that this server belonged to."""
+    joins: int = 0
+    """Id of the cluster that this server is going to join, or 0."""
+
+
+class Engine:
+    def __init__(self, context: Context, start: Start, backend: Backend | None = None) -> None:
+        """Build the components of a server. `backend` defaults to the built-in log."""
+        backend = backend or consensus_backend(context.settings, context.election, start.joins)
+        timing, now = context.timing, start.now
+        self.context = context
+        self.endpoint = context.endpoint
+        self.self_id = context.endpoint.self_id
         self.installing_snapshot = False
         """Whether the driver is installing a snapshot, during which no background job may start."""
         self._view_is_current = False
-        """Whether `client_handler.view` is up to date. Any event on the node makes the view
-        stale.
-        """
+        """Whether `context.view` is up to date."""
         self._had_effects = False
         """Whether the node has produced effects since the last turn ended."""
-        self._lines: list[events.LogMessage] = []
         self._log_throttle = Throttle(timing.notice_us, 1)
         """Rate limit for log messages; one datagram can hold thousands of invalid messages."""
 
-        self.multicaster = self._make_multicaster(multicast, group, settings, config, random)
-        startup = Startup(
-            self_id=self_id,
-            server_name=settings.server_name,
-            cluster_name=settings.cluster_name,
-            recovered=recovered,
-            applied=(recovered.base if damage and recovered.base else machine).position.index,
-            timing=timing,
-            limits=limits,
-            random=random,
-            now=now,
-            has_client_data=machine.has_client_data or bool(damage),
-            speaks=endpoint.speaks,
-            boot=endpoint.boot,
-        )
-        self.node = node = backend.make_node(startup)
+        context.step, context.update_leadership_view = self._step, self._update_leadership_view
+        context.view = LeadershipView(False, False, False, None, None)
+        self.multicaster = Multicaster(context, self._on_multicast_failed)
+        self.node = context.node = node = backend.make_node(_startup_of(context, start))
         node.multicast = self.multicaster.report
         current = node.membership.current()
-        endpoint.cluster_id = ClusterId(current.cluster_id if current is not None else 0)
-        self._context = context = Context(
-            node,
-            endpoint,
-            settings,
-            timing,
-            limits,
-            random,
-            self._step,
-            self._update_leadership_view,
-            read_log,
-            self._lines,
-        )
+        self.endpoint.cluster_id = ClusterId(current.cluster_id if current is not None else 0)
 
-        self._jobs = BackgroundJobs(limits.pending_reads)
-        permissions = Permissions(machine, lambda: node.time_us, endpoint.protocol_of)
-        self.client_handler = client_handler = backend.client_handler(
-            machine, check_command, limits, self._jobs, permissions
-        )
-        self._older_clients = OlderClients(endpoint.protocol_of)
-        self._watchers = Watchers(timing, limits)
-        self._maintenance = Maintenance(
-            context, lambda: make_snapshot(self.machine), snapshot_sink, self.servers
-        )
+        self.client_handler = client_handler = backend.client_handler(context)
+        self._watchers = Watchers(timing, context.limits)
+        self.maintenance = Maintenance(context, self.servers)
         self._ticks = Ticks(node, timing)
         self.leaving = Leaving(node, timing)
-        self.peers = backend.peers(context, client_handler, targets, remembered, now)
+        self.peers = backend.peers(context, client_handler, start.remembered, now)
         self._announcer = self.peers.announcer
         self._proposer = SettingsProposer(node, self.peers.other_limits.supporters)
-        self.plugins = RunningPlugins(context, self.multicaster, election)
-        self.control = control = backend.control(
-            context, client_handler, self._announcer, keyring, self.plugins
+        self.plugins = RunningPlugins(context, self.multicaster)
+        self.control = backend.control(
+            context, client_handler, self._announcer, self.maintenance, self.plugins
         )
-        self._admin = control.admin
-        control.maintenance = self._maintenance
-        self._connect_components(machine)
-        self.plugins.follow(machine.plugins, now)
-        if damage:
-            node.has_store, self.repair.damage = False, damage
+        self._admin = self.control.admin
+        self._connect_components()
+        self.plugins.follow(context.machine.plugins, now)
+        if start.damage:
+            node.has_store, self.repair.damage = False, start.damage
             self.repair.review(now)
 
-    def _make_multicaster(
-        self,
-        multicast: MulticastFactory,
-        group: Address | None,
-        settings: Settings,
-        config: Config,
-        random: Random,
-    ) -> Multicaster:
-        endpoint, timing, limits = self.endpoint, config.timing, config.limits
-        group_bytes = 0 if group is None else endpoint.unordered_bytes - WRAPPING_BYTES
-        context = MulticastContext(self.self_id, plugin_random(random), timing, limits, group_bytes)
-        return Multicaster(
-            multicast(context),
-            name=settings.multicast_label,
-            endpoint=endpoint,
-            group=group,
-            group_bytes=group_bytes,
-            timing=timing,
-            limits=limits,
-            deliver=lambda source, append, now: self._step(events.Received(source, append), now),
-            on_failed=self._on_multicast_failed,
-            on_ended=lambda peer, now: self._step(events.MulticastEnded(peer), now),
-            log=self._lines.append,
-        )
-
-    def _connect_components(self, machine: Machine) -> None:
+    def _connect_components(self) -> None:
         """Build the dispatchers, which pass entries, messages and effects to the components."""
-        context, client_handler, control = self._context, self.client_handler, self.control
-        self.applier = Applier(
-            context, client_handler, control, self._maintenance, self._watchers, machine
-        )
+        context, client_handler, control = self.context, self.client_handler, self.control
+        self.applier = Applier(context, client_handler, control, self._watchers)
         self.repair = Repair(
-            context, client_handler, self.applier, self._maintenance, self._announcer.server_list
+            context, client_handler, self.applier, self.maintenance, self._announcer.server_list
         )
         self._router = Router(
             context,
@@ -224,7 +136,7 @@ class Engine:
             control,
             self.peers,
             self.multicaster,
-            self._maintenance,
+            self.maintenance,
             self._watchers,
             self.leaving,
             self.applier,
@@ -237,7 +149,7 @@ class Engine:
             control.switches,
             self._announcer,
             self.multicaster,
-            self._maintenance,
+            self.maintenance,
             self._proposer,
             self.leaving,
             self.applier,
@@ -272,12 +184,12 @@ class Engine:
 
     def _on_malformed(self, incoming: Incoming, problem: BadDatagram, now: int) -> None:
         if self._log_throttle.allows("", now):
-            self._context.log(f"dropped a malformed message from {incoming.address[0]}: {problem}")
+            self.context.log(f"dropped a malformed message from {incoming.address[0]}: {problem}")
 
     def _on_forbidden(self, incoming: Incoming, name: str, now: int) -> None:
         if self._log_throttle.allows(name, now):
             address = format_address(incoming.address)
-            self._context.log(
+            self.context.log(
                 f"{address} sent a server-only message with the credential of {name}, but "
                 "such messages require the cluster key. If the credential was stolen, revoke it "
                 "with `distinv revoke`"
@@ -322,7 +234,7 @@ class Engine:
             first = due
         if (due := self.endpoint.deadline()) is not None and due < first:
             first = due
-        multicaster, fetch = self.multicaster, self._maintenance.fetch
+        multicaster, fetch = self.multicaster, self.maintenance.fetch
         leaving, watchers = self.leaving, self._watchers
         if (
             multicaster.strategy is not None
@@ -356,7 +268,7 @@ class Engine:
             self._router.process_link_events(now)
         self.multicaster.on_deadline(now)
         self._announcer.on_deadline(now)
-        self._maintenance.on_deadline(now)
+        self.maintenance.on_deadline(now)
         if self.control.switches.asking:
             self.control.switches.decide(now)
         tick = self._ticks.on_deadline(self.machine.due_us, now)
@@ -371,12 +283,12 @@ class Engine:
         if isinstance(request, events.VoteChange):
             self._step(request, now)
         elif request is not None:
-            self._context.send(*request, now)
+            self.context.send(*request, now)
 
     def end_turn(self, now: int) -> Turn:
         """Batch the submitted commands, and return the turn's write, datagrams and other output."""
-        client_handler, endpoint, send = self.client_handler, self.endpoint, self._context.send
-        repair, maintenance = self.repair, self._maintenance
+        client_handler, endpoint, send = self.client_handler, self.endpoint, self.context.send
+        repair, maintenance = self.repair, self.maintenance
         if repair.is_due(now):
             repair.review(now)
         if client_handler.submitted or client_handler.wants_settings:
@@ -407,22 +319,22 @@ class Engine:
             self._router.process_link_events(now)
         jobs: list[BackgroundJob] = []
         if not self.installing_snapshot:
-            if self._jobs.waiting:
-                jobs += map(repair.watched, self._jobs.take(self._start_job))
+            if client_handler.jobs.waiting:
+                jobs += map(repair.watched, client_handler.jobs.take(self._start_job))
             if maintenance.has_work or now >= maintenance.next_check_at:
                 jobs += map(repair.watched, maintenance.take_jobs(self.machine, now))
         received = maintenance.fetch.complete and maintenance.received()
         self._had_effects = False
         if jobs and not self.machine.is_usable:
             repair.review(now)  # Preparing a job has flushed the store, and met damage.
-        probes, lines = self._effects.probes, self._lines
+        probes, lines = self._effects.probes, self.context.lines
         turn = Turn(write, endpoint.flush(now), probes[:], lines[:], jobs, received)
         del probes[:], lines[:]
         return turn
 
     def _respond(self, responses: list[tuple[NodeId, Any]], now: int) -> None:
         """Send the client handler's messages, with consecutive replies to a client as bundles."""
-        context, endpoint, convert = self._context, self.endpoint, self._older_clients.convert
+        context, endpoint = self.context, self.endpoint
         for (client, kind), run in groupby(responses, lambda each: (each[0], type(each[1]))):
             protocol = endpoint.protocol_of(client)
             if kind is messages.Reply and protocol >= Since.BUNDLES:
@@ -433,7 +345,7 @@ class Engine:
                     endpoint.send(client, body, now)
             else:
                 for _, message in run:
-                    context.send(client, convert(client, message, self.machine), now)
+                    context.send(client, for_protocol(protocol, message, context.machine), now)
 
     def _start_job(self, kind: bytes) -> Callable[[], Any]:
         return self.machine.slow_query_reader(kind) if kind else self.machine.digest_reader()
@@ -451,7 +363,7 @@ class Engine:
                 or client_handler.reads.unsubmitted
             )
             or (isinstance(role, Leader) and role.queued)
-            or self._maintenance.has_work
+            or self.maintenance.has_work
             or bool(self._admin.outbox)
         )
 
@@ -459,7 +371,7 @@ class Engine:
 
     @property
     def machine(self) -> Machine:
-        return self.applier.machine
+        return self.context.machine
 
     @property
     def apply_waiting(self) -> bool:
@@ -492,13 +404,9 @@ class Engine:
         self.repair.on_installing(now)
         self.applier.on_installed(machine, head, now)
 
-    def not_installed(self) -> None:
-        """Report that the received snapshot was discarded because it arrived too late."""
-        self._maintenance.fetch.stop()
-
     def snapshot_rejected(self, error: Exception, now: int) -> int:
         """Report that the received snapshot is invalid, and return the retry delay."""
-        return self._maintenance.reject(now, is_damaged=isinstance(error, StoreDamaged))
+        return self.maintenance.reject(now, is_damaged=isinstance(error, StoreDamaged))
 
     # --- state --------------------------------------------------------------------------------
 
@@ -524,13 +432,6 @@ class Engine:
         if node.log.dissolved is None and self.peers.dissolving.reported is None:
             return None
         return self.peers.dissolving.verdict(self.machine, now) if node.has_store else None
-
-    @property
-    def remembered(self) -> tuple[Dissolved, ...]:
-        """The dissolved clusters that this server belonged to, oldest first. They are remembered so
-        that other former members can be told about the dissolution.
-        """
-        return self.peers.dissolving.remembered
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
         """Return the status that `distinv status` shows.
@@ -562,9 +463,7 @@ class Engine:
         self._router.reset_links(now)
 
     def _update_leadership_view(self) -> None:
-        """Refresh `client_handler.view` if it is stale. One refresh serves all the requests in a
-        datagram.
-        """
+        """Refresh `context.view` if it is stale. One refresh serves a whole datagram."""
         if self._view_is_current:
             return
         self._view_is_current = True
@@ -576,7 +475,7 @@ class Engine:
         protocol, recorded = node.cluster_protocol, self.machine.cluster_settings.protocol
         settled = max(protocol, recorded) >= node.protocol
         discovering = Since.CLUSTER_SETTINGS <= recorded < protocol and not node.may_change_settings
-        self.client_handler.view = LeadershipView(
+        self.context.view = LeadershipView(
             node.serving,
             getattr(node.role, "transferring", False),
             leader is not None or node.withdrawn or node.hears_quorum(),
@@ -601,3 +500,21 @@ class Engine:
 
 
 _END_TURN = events.EndTurn()
+
+
+def _startup_of(context: Context, start: Start) -> Startup:
+    base = start.recovered.base
+    return Startup(
+        self_id=context.endpoint.self_id,
+        server_name=context.settings.server_name,
+        cluster_name=context.settings.cluster_name,
+        recovered=start.recovered,
+        applied=(base if start.damage and base else context.machine).position.index,
+        timing=context.timing,
+        limits=context.limits,
+        random=context.random,
+        now=start.now,
+        has_client_data=context.machine.has_client_data or bool(start.damage),
+        speaks=context.endpoint.speaks,
+        boot=context.endpoint.boot,
+    )

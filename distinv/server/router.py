@@ -70,10 +70,8 @@ class Router:
 
     def _on_query(self, client: NodeId, query: messages.Query, now: int) -> None:
         self.applier.has_readers_until = now + self.context.timing.client_read_us
-        reads, claims = (
-            self.client_handler.reads,
-            self.client_handler.permissions.holders.get(client),
-        )
+        reads = self.client_handler.reads
+        claims = self.client_handler.permissions.holders.get(client)
         if claims is not None and reads.denies_query(client, query):
             return
         if reads.is_withdrawn or not (
@@ -93,7 +91,7 @@ class Router:
                 problem = f"denied access: {denied}"[:TEXT_CHARS_MAX]
                 self.context.send(peer, messages.SnapshotPart(None, 0, b"", problem), now)
                 return
-        self.maintenance.on_pull(peer, pull, self.applier.machine.position.index, now)
+        self.maintenance.on_pull(peer, pull, self.context.machine.position.index, now)
 
     def on_goodbye(self, incoming: Incoming, message: messages.Goodbye, now: int) -> None:
         if incoming.fresh:

@@ -8,17 +8,14 @@ from __future__ import annotations
 
 from functools import partial
 
-from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest
 from distinv.server.admin.control import Control
 from distinv.server.backend import Backend
-from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.clients.handler import CheckCommand, Checked, ClientHandler
-from distinv.server.clients.permissions import Permissions
+from distinv.server.clients.handler import ClientHandler
+from distinv.server.context import CheckCommand, Checked, Context
 from distinv.server.peers.handler import Peers
-from distinv.server.store.machine import Machine
 from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.sharedlog.relay import LogSettings, Relay
 from distinv.wire.endpoint import Incoming
@@ -30,15 +27,9 @@ def shared_log_backend(settings: LogSettings) -> Backend:
 
 
 class _RelayClientHandler(ClientHandler):
-    def __init__(
-        self,
-        machine: Machine,
-        check_command: CheckCommand,
-        limits: Limits,
-        jobs: BackgroundJobs,
-        permissions: Permissions,
-    ) -> None:
-        super().__init__(machine, partial(_check_size, check_command), limits, jobs, permissions)
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._check_command = partial(_check_size, context.check_command)
         self._denied: dict[NodeId, tuple[int, int]] = {}
         """Maps each client to the (session, command number) of its last denied command.
 
@@ -48,7 +39,7 @@ class _RelayClientHandler(ClientHandler):
 
     def drop_idle_clients(self, before: int) -> None:
         super().drop_idle_clients(before)
-        self._denied = {peer: key for peer, key in self._denied.items() if peer in self._clients}
+        self._denied = {peer: key for peer, key in self._denied.items() if peer in self.clients}
 
     def _may_be_opened_later(self, session: int) -> bool:
         return self.permissions.is_ahead(session)
@@ -62,8 +53,8 @@ class _RelayClientHandler(ClientHandler):
         else:
             super()._deny(client, message, claims, reason)
 
-    def on_installed(self, machine: Machine) -> None:
-        super().on_installed(machine)
+    def on_installed(self) -> None:
+        super().on_installed()
         self._waiting.clear()  # The outcomes are unknown, as the sessions may have ended.
 
 
@@ -87,7 +78,7 @@ class _RelayControl(Control):
 
         def decide() -> None:
             if relay.term != term:  # The client may have moved to another server.
-                self.admin.request_retry(client, message, self._client_handler.view)
+                self.admin.deny(client, message, "not_yet")
             elif client == relay.self_id or client in self._client_handler.clients:
                 # The rights of a disconnected client are no longer known.
                 self._decide_admin_request(client, message, relay.now, term)

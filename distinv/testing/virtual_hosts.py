@@ -25,8 +25,9 @@ from distinv.multicast.group import group
 from distinv.runtime.reconcile import open_store
 from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.background_jobs import BackgroundJob
-from distinv.server.context import Settings
-from distinv.server.engine import Engine
+from distinv.server.context import Context, Settings
+from distinv.server.engine import Engine, Start
+from distinv.server.peers.dissolving import Dissolved
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.simulator.hostile import Silent
@@ -82,8 +83,10 @@ class Server(Host):
             self.storage.commit([identity, promise, *map(EntryRecord, log)])
             self.storage.crash()
 
-    def start(self, **options: Any) -> None:
-        """Start from what is on disk. `options` override arguments of `Engine`."""
+    def start(
+        self, *, remembered: Sequence[Dissolved] = (), joins: int = 0, **options: Any
+    ) -> None:
+        """Start from what is on disk. `options` override fields of the `Context`."""
         network, limits = self.network, self.config.limits
         self.starts += 1
         self._durable_at = 0
@@ -101,20 +104,17 @@ class Server(Host):
             "random": random,
             "keyring": None if network.key is None else Keyring([network.key]),
         }
-        self.engine = Engine(
-            self_id=self.id,
+        context = Context(
             settings=self.settings,
-            config=self.config,
-            recovered=recovered,
+            timing=self.config.timing,
+            limits=limits,
             machine=machine,
             check_command=decode_command_untrusted,
+            stores=self.snapshots,
             read_log=self.storage.read,
-            now=network.now,
-            make_snapshot=self.snapshots.maker,
-            snapshot_sink=self.snapshots,
-            damage=damage,
             **defaults | options,
         )
+        self.engine = Engine(context, Start(recovered, network.now, damage, remembered, joins))
         network.hosts[self.address] = self
         self.wake()
 
@@ -239,7 +239,7 @@ class Client(Host):
     ) -> None:
         super().__init__(network, address)
         self.endpoint = endpoint or network.endpoint(network.new_id())
-        self.id = self.endpoint._id
+        self.id = self.endpoint.self_id
         self.session = ClientSession(
             cluster_name=CLUSTER,
             endpoint=self.endpoint,

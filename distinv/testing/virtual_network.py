@@ -226,7 +226,7 @@ class EndpointHost(Host):
     def __init__(self, network: VirtualNetwork, address: Address, endpoint: Endpoint) -> None:
         super().__init__(network, address)
         self.endpoint = endpoint
-        self.id = endpoint._id
+        self.id = endpoint.self_id
 
     def on_message(self, incoming: Incoming) -> None:
         """Handle a message. The default ignores it."""

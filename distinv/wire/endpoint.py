@@ -93,8 +93,8 @@ class Endpoint:
         self.stats = Stats()
         self.dropped: dict[str, int] = {}
         """Number of dropped datagrams and messages, by reason."""
-        self._id = self_id
-        self._boot = boot
+        self.self_id = self_id
+        self.boot = boot
         self._seal = seal
         """The primary seal, used unless a peer is known to use a different one."""
         self._fingerprint = seal.fingerprint
@@ -151,11 +151,6 @@ class Endpoint:
         """Maximum body size of an unordered message."""
         return self._room_bytes - CHUNK_BYTES
 
-    @property
-    def boot(self) -> int:
-        """The random id of this run of the process."""
-        return self._boot
-
     # --- receiving --------------------------------------------------------------------------
 
     def receive_untrusted(self, data: bytes, address: Address, now: int) -> list[Incoming]:
@@ -178,7 +173,7 @@ class Endpoint:
             else:
                 found = self._find_untrusted(header, data[HEADER_BYTES:])
                 if found is None:
-                    if header.receiver_boot not in (0, self._boot):
+                    if header.receiver_boot not in (0, self.boot):
                         # It was sent to an earlier run of this process, which had another key.
                         raise BadDatagram("earlier process")
                     if not self._strangers.is_alias(header.sender_boot, address, now):
@@ -264,7 +259,7 @@ class Endpoint:
         self, header: Header, chunks: Sequence[Chunk], address: Address, now: int
     ) -> list[Incoming]:
         """Handle an authenticated datagram from this cluster, which may be stale or misdirected."""
-        if header.sender == self._id:
+        if header.sender == self.self_id:
             return self._handle_own_id(header, chunks, address)
         peer = self._peers.get(header.sender)
         if peer is None:
@@ -282,7 +277,7 @@ class Endpoint:
         self._touched[peer.id] = peer
         if (
             known
-            and header.receiver_boot == self._boot
+            and header.receiver_boot == self.boot
             and address == peer.address
             and not (chunks and type(chunks[0]) is Hello)
         ):
@@ -314,7 +309,7 @@ class Endpoint:
         self, header: Header, chunks: Sequence[Chunk], address: Address
     ) -> list[Incoming]:
         """Handle a datagram that carries our own id. No link is ever opened to its sender."""
-        if header.sender_boot == self._boot:
+        if header.sender_boot == self.boot:
             raise BadDatagram("own")
         self.events.append(DuplicateSeen(address, self._sender_auth[0]))
         return self._unordered_only(chunks, header, address)
@@ -327,7 +322,7 @@ class Endpoint:
         Return the messages to deliver, or None if the caller should continue with normal
         processing.
         """
-        if header.receiver_boot not in (0, self._boot):
+        if header.receiver_boot not in (0, self.boot):
             peer.challenge(address, header.sender_boot, self._sender_auth[0], now)
             raise BadDatagram("earlier process")
         if peer.awaits_better(address, now):
@@ -416,7 +411,7 @@ class Endpoint:
     def _on_hello(
         self, peer: Peer, hello: Hello, header: Header, address: Address, now: int
     ) -> HandshakeResult:
-        addressed_to_us = header.receiver_boot == self._boot
+        addressed_to_us = header.receiver_boot == self.boot
         boot = header.sender_boot
         if peer.address is None:
             peer.learn(address, now)
@@ -461,8 +456,8 @@ class Endpoint:
                 flags=WRONG_KEY,
                 fingerprint=self._fingerprint,
                 cluster_id=0,
-                sender=self._id,
-                sender_boot=self._boot,
+                sender=self.self_id,
+                sender_boot=self.boot,
                 receiver_boot=header.sender_boot,
                 counter=header.counter,
             )
@@ -477,7 +472,7 @@ class Endpoint:
         Ignore it unless it echoes our boot id, which shows that it responds to a datagram from us.
         """
         _CLEAR.open_untrusted(0, 0, data[:HEADER_BYTES], data[HEADER_BYTES:])
-        asked = header.receiver_boot == self._boot
+        asked = header.receiver_boot == self.boot
         if not asked or header.fingerprint == self._fingerprint:
             raise BadDatagram("wrong key unasked")
         if header.fingerprint == self._seal.key_print:
@@ -687,12 +682,12 @@ class Endpoint:
         header = encode_plain_header(
             seal.fingerprint,
             self.cluster_id,
-            self._id,
-            self._boot,
+            self.self_id,
+            self.boot,
             receiver_boot,
             self._counter,
         )
-        return header + seal.seal(self._boot, self._counter, header, body)
+        return header + seal.seal(self.boot, self._counter, header, body)
 
     def deadline(self) -> int | None:
         """Return the time at which to call `on_deadline`. Only valid after `flush`."""

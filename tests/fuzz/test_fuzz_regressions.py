@@ -91,7 +91,7 @@ def test_peer_cannot_cause_a_flood_of_retransmit_requests_by_lying() -> None:
             a.receive_untrusted(data, ("10.0.0.2", 2), now)
         for _, data in a.flush(now):
             b.receive_untrusted(data, ("10.0.0.1", 1), now)
-    a.receive_untrusted(b._datagram(a._boot, encode_announce(1, 1_024)), ("10.0.0.2", 2), now)
+    a.receive_untrusted(b._datagram(a.boot, encode_announce(1, 1_024)), ("10.0.0.2", 2), now)
     sent, end = 0, now + 1_000_000
     while now < end:
         sent += len(a.flush(now))
@@ -188,16 +188,16 @@ def test_malformed_messages_do_not_flood_the_log_file() -> None:
     for boot in (scenario.engine.endpoint.boot, 0):
         data = scenario.stranger.forge(boot, encode_unordered(b"") * 20_000)
         scenario.engine.receive(data, scenario.stranger.address, scenario.net.now)
-    assert len(scenario.engine._lines) <= 1
+    assert len(scenario.engine.context.lines) <= 1
 
 
 def test_duplicate_cluster_names_do_not_flood_the_log_file() -> None:
     scenario = Scenario(LEADER)
-    lines = len(scenario.engine._lines)
+    lines = len(scenario.engine.context.lines)
     for cluster in range(2_000):
         beacon = Beacon("shop", 10**6 + cluster, "other", 0, None, NO_BALLOT, 0, 0, ())
         scenario.send(beacon, boot=0)
-    assert len(scenario.engine._lines) - lines <= scenario.net.config.limits.servers_max + 2
+    assert len(scenario.engine.context.lines) - lines <= scenario.net.config.limits.servers_max + 2
 
 
 def test_server_remembers_a_limited_number_of_rejected_bootstrap_offers() -> None:
@@ -250,14 +250,14 @@ def test_datagram_with_many_snapshot_requests_gets_only_one_chunk() -> None:
 def test_repeated_snapshot_requests_do_not_copy_the_store_each_time() -> None:
     """Regression: each request aborted the running transfer and made a new copy of the store."""
     scenario = Scenario(LEADER)
-    made, maker = 0, scenario.engine._maintenance.sender._make
+    made, maker = 0, scenario.engine.maintenance.sender._make
 
     def counted() -> Any:
         nonlocal made
         made += 1
         return maker()
 
-    scenario.engine._maintenance.sender._make = counted
+    scenario.engine.maintenance.sender._make = counted
     rest_us = scenario.net.config.timing.snapshot_rest_us
     for _ in range(50):
         scenario.send(SnapshotPull(b"", 0, scenario.victim.machine.position.index - 1))

@@ -198,7 +198,7 @@ async def test_startup_finishes_interrupted_archiving(
     with caplog.at_level("INFO", "distinv"):
         async with running(shop.server(0)) as (server,), shop.client() as inventory:
             assert server.status().cluster_id != old
-            assert server._engine.remembered == (Dissolved(old, 0),)
+            assert server._engine.peers.dissolving.remembered == (Dissolved(old, 0),)
             with anyio.fail_after(DEADLINE_S):
                 await inventory.put_item("MUG")
     assert any("finished archiving the previous data" in line for line in caplog.messages)

@@ -96,7 +96,7 @@ async def test_leader_of_an_earlier_release_is_explained(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def reject(self: SwitchRequests, client: NodeId, request: AdminRequest, now: int) -> None:
-        self._admin.deny(client, request, "there is no request 'switch'", self._client_handler.view)
+        self._admin.deny(client, request, "there is no request 'switch'")
 
     monkeypatch.setattr(SwitchRequests, "on_request", reject)
     shop = MemoryCluster(tmp_path, expect=1)

@@ -77,7 +77,7 @@ async def test_forwarded_command_tells_the_leader_which_cluster_key_was_used(mon
     on_request = ClientHandler.on_request
 
     def spy(client_handler, client, message, now):
-        if client_handler.view.serving:
+        if client_handler._context.view.serving:
             seen.append(message.key.hex())
         on_request(client_handler, client, message, now)
 

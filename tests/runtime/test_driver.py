@@ -74,7 +74,8 @@ class StubEngine:
     def __init__(self) -> None:
         self.node = StubNode()
         self.machine = StubMachine()
-        self.applier = self
+        self.applier = self.context = self
+        self.multicaster = SimpleNamespace(uses_group=False)
         self.leaving = SimpleNamespace(done=False)
         self.peers = SimpleNamespace(duplicates=SimpleNamespace(displaced=None))
         self.notes: list[Any] = []
@@ -195,32 +196,33 @@ class StubStorage:
 
 
 class Bench:
-    """A driver running in a task group. `until` waits for a call recorded by the engine."""
+    """A running driver and its context. `until` waits for a call recorded by the engine."""
 
     def __init__(self, config: Config | None = None, *, in_memory: bool = False) -> None:
         self.engine = StubEngine()
         self.transport = StubTransport()
         self.storage = StubStorage()
         self.heard: list[object] = []
-        self.driver = Driver(
-            engine=self.engine,  # type: ignore[arg-type]
-            transport=self.transport,
-            discovery=StubDiscovery(),
-            storage=self.storage,  # type: ignore[arg-type]
-            observer_group=ObserverGroup([("bench", self._observer)], "shop", "node"),
-            config=config or quick(),
+        self.discovery = StubDiscovery()
+        self.log = None
+        observers = ObserverGroup([("bench", self._observer)], "shop", "node")
+        observers.attentive = False  # The stub engine cannot be measured.
+        self.plan = SimpleNamespace(config=config or quick(), observer_group=observers)
+        self.resources = SimpleNamespace(
+            storage=self.storage,
             snapshots=MemorySnapshots(Limits()),
-            renew=self.renew,  # type: ignore[arg-type]
-            in_memory=in_memory,
+            inline=in_memory,
+            mark_applied=lambda: None,
         )
+        self.driver = Driver(self)  # type: ignore[arg-type]
         self.renewed: list[Dissolved] = []
         self.may_renew = anyio.Event()
 
-    async def renew(self, dissolved: Dissolved) -> SimpleNamespace:
+    async def renew(self, dissolved: Dissolved) -> None:
         self.renewed.append(dissolved)
         await self.may_renew.wait()
         self.engine, self.storage = StubEngine(), StubStorage()
-        return SimpleNamespace(engine=self.engine, storage=self.storage, snapshots=None)
+        self.resources.storage = self.storage
 
     async def dissolve(self) -> StubEngine:
         """Dissolve the engine's cluster, and return the engine once its replacement has begun."""
@@ -534,7 +536,7 @@ async def test_failure_to_archive_stops_the_server() -> None:
             bench.renewed.append(dissolved)
             raise StorageError("the disk is full")
 
-        bench.driver._renew = refuse  # type: ignore[assignment]
+        bench.renew = refuse  # type: ignore[assignment]
         await bench.dissolve()
         with anyio.fail_after(DEADLINE_S), pytest.raises(StorageError, match="the disk is full"):
             await bench.driver.wait_until(lambda: False)

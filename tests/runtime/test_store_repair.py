@@ -53,7 +53,7 @@ def change_level(store):
 
 def is_repaired(server):
     engine = server._engine
-    return bool(engine.control.maintenance.repairs) and not engine.node.withdrawn
+    return bool(engine.maintenance.repairs) and not engine.node.withdrawn
 
 
 DAMAGES = {
@@ -100,7 +100,7 @@ async def test_outvoted_store_never_returns_after_a_crash_during_its_repair(
                 patch.setattr(owner, step, crash)
                 server._engine.machine._tables.level("MUG", "main").on_hand += 64
                 await client.receive({"MUG": 1})
-                await eventually(lambda: server._opened.driver.failure is not None)
+                await eventually(lambda: server._driver.failure is not None)
         digest = await client.digest()
         if step == "write":
             with pytest.raises(StorageError, match="contradicted"):
@@ -141,7 +141,7 @@ async def test_damaged_store_is_not_saved_in_the_shared_log(tmp_path):
         server._engine.machine.flush()
         server._engine.machine._database.execute("UPDATE ledger SET actor = 'x' WHERE seq = 3")
         with pytest.raises(StoreDamaged):
-            await server._opened.driver.copy_store()
+            await server._driver.copy_store()
         await eventually(lambda: server._engine.node.is_suspect)
 
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any
-
 import pytest
+from partial_context import partial_context
 
 from distinv.config import Limits
 from distinv.core import events
@@ -26,8 +24,8 @@ ALONE = LeadershipView(False, False, True, None, None)
 
 @pytest.fixture
 def admin() -> AdminRequests:
-    machine: Any = SimpleNamespace(revoked={})
-    return AdminRequests(Limits(servers_max=2), Permissions(machine, lambda: 0))
+    context = partial_context(limits=Limits(servers_max=2), view=LEADS)
+    return AdminRequests(context, Permissions(context))
 
 
 @pytest.mark.parametrize(
@@ -42,17 +40,17 @@ def admin() -> AdminRequests:
 def test_leader_passes_admin_request_to_core(
     admin: AdminRequests, what: str, event: events.Event
 ) -> None:
-    assert admin.on_request(ANNE, AdminRequest(7, what, SERVER), LEADS) == event
+    assert admin.on_request(ANNE, AdminRequest(7, what, SERVER)) == event
     assert admin.take_messages() == []
-    admin.on_answered(events.AdminResult(1, True, ""), LEADS)
+    admin.on_answered(events.AdminResult(1, True, ""))
     assert admin.take_messages() == [(ANNE, Answer(7, b""))]
     assert admin.take_messages() == []
 
 
 def test_transfer_without_target_lets_core_choose(admin: AdminRequests) -> None:
-    assert admin.on_request(
-        ANNE, AdminRequest(7, "transfer", 0), LEADS
-    ) == events.TransferLeadership(None, 1)
+    assert admin.on_request(ANNE, AdminRequest(7, "transfer", 0)) == events.TransferLeadership(
+        None, 1
+    )
 
 
 @pytest.mark.parametrize(
@@ -65,7 +63,8 @@ def test_transfer_without_target_lets_core_choose(admin: AdminRequests) -> None:
 def test_non_leader_redirects_admin_request(
     admin: AdminRequests, situation: LeadershipView, failed: QueryFailed
 ) -> None:
-    assert admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), situation) is None
+    admin._context.view = situation
+    assert admin.on_request(ANNE, AdminRequest(7, "promote", SERVER)) is None
     assert admin.take_messages() == [(ANNE, failed)]
 
 
@@ -81,14 +80,14 @@ def test_non_leader_redirects_admin_request(
 def test_temporary_rejection_keeps_its_retry_reason(
     admin: AdminRequests, detail: str, reason: str
 ) -> None:
-    admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), LEADS)
-    admin.on_answered(events.AdminResult(1, False, detail), LEADS)
+    admin.on_request(ANNE, AdminRequest(7, "promote", SERVER))
+    admin.on_answered(events.AdminResult(1, False, detail))
     assert admin.take_messages() == [(ANNE, QueryFailed(7, reason, detail, SERVER, None))]
 
 
 def test_unknown_server_gets_a_readable_error(admin: AdminRequests) -> None:
-    admin.on_request(ANNE, AdminRequest(7, "promote", 99), LEADS)
-    admin.on_answered(events.AdminResult(1, False, "unknown_server"), LEADS)
+    admin.on_request(ANNE, AdminRequest(7, "promote", 99))
+    admin.on_answered(events.AdminResult(1, False, "unknown_server"))
     words = "the leader does not know this server; `distinv status` lists the servers"
     refused = QueryFailed(7, "unknown_server", words, SERVER, None)
     assert admin.take_messages() == [(ANNE, refused)]
@@ -96,22 +95,22 @@ def test_unknown_server_gets_a_readable_error(admin: AdminRequests) -> None:
 
 def test_pending_admin_requests_are_bounded(admin: AdminRequests) -> None:
     for number in (1, 2, 3):
-        admin.on_request(ANNE, AdminRequest(number, "promote", SERVER), LEADS)
+        admin.on_request(ANNE, AdminRequest(number, "promote", SERVER))
     refused = QueryFailed(3, "overloaded", "overloaded", SERVER, None)
     assert admin.take_messages() == [(ANNE, refused)]
-    admin.on_answered(events.AdminResult(1, True, ""), LEADS)
-    assert admin.on_request(BERT, AdminRequest(4, "promote", SERVER), LEADS) is not None
-    admin.on_answered(events.AdminResult(3, True, ""), LEADS)
+    admin.on_answered(events.AdminResult(1, True, ""))
+    assert admin.on_request(BERT, AdminRequest(4, "promote", SERVER)) is not None
+    admin.on_answered(events.AdminResult(3, True, ""))
     assert admin.take_messages() == [(ANNE, Answer(1, b"")), (BERT, Answer(4, b""))]
 
 
 def test_unknown_admin_request_gets_a_readable_error(admin: AdminRequests) -> None:
-    assert admin.on_request(ANNE, AdminRequest(7, "rule the world for ever", SERVER), LEADS) is None
+    assert admin.on_request(ANNE, AdminRequest(7, "rule the world for ever", SERVER)) is None
     detail = "unknown admin request 'rule the world for e'"
     failed = QueryFailed(7, "invalid_request", detail, SERVER, None)
     assert admin.take_messages() == [(ANNE, failed)]
 
 
 def test_core_reply_without_pending_request_is_ignored(admin: AdminRequests) -> None:
-    admin.on_answered(events.AdminResult(9, True, ""), LEADS)
+    admin.on_answered(events.AdminResult(9, True, ""))
     assert admin.take_messages() == []

@@ -9,14 +9,13 @@ from typing import Any
 import msgspec
 import pytest
 from attrs import Factory, define
+from partial_context import partial_context
 
 from distinv.config import Limits
 from distinv.entry import ORIGIN, NodeId, Position
 from distinv.errors import InvalidRequest
 from distinv.inventory.apply.machine import Applied
-from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.clients.handler import ClientHandler
-from distinv.server.clients.permissions import Permissions
 from distinv.server.context import LeadershipView
 from distinv.wire.batch import (
     CloseSession,
@@ -142,12 +141,10 @@ class HandlerHarness:
     def __init__(self, limits: Limits | None = None, situation: LeadershipView = SERVING) -> None:
         limits = limits or Limits()
         self.machine = Ledger()
-        machine: Any = self.machine
-        self.client_handler = ClientHandler(
-            *(machine, check, limits, BackgroundJobs(limits.pending_reads)),
-            Permissions(machine, lambda: 0),
+        self.context = partial_context(
+            machine=self.machine, check_command=check, limits=limits, view=situation
         )
-        self.client_handler.view = situation
+        self.client_handler = ClientHandler(self.context)
         (opened,) = self.machine.apply(OpenCommand(7, "till"))
         self.session = opened.session
 
@@ -168,15 +165,15 @@ class HandlerHarness:
         return [command.number for command in self.submitted()]
 
     def become(self, situation: LeadershipView) -> None:
-        self.client_handler.view = situation
+        self.context.view = situation
         self.client_handler.on_leadership(situation.serving)
 
     def not_appended(
         self, number: int, copy: int, reason: str, detail: str = ""
     ) -> RequestNotAppended:
         leader, address = (
-            self.client_handler.view.leader or 0,
-            self.client_handler.view.leader_address,
+            self.context.view.leader or 0,
+            self.context.view.leader_address,
         )
         return RequestNotAppended(self.session, number, copy, reason, detail, leader, address)
 
@@ -252,7 +249,7 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
         )
     ]
     assert harness.numbers() == []
-    harness.client_handler.view = msgspec.structs.replace(SERVING, protocol=2)
+    harness.context.view = msgspec.structs.replace(SERVING, protocol=2)
     harness.ask(1, copy=2, body=b"new")
     assert harness.replies() == [harness.not_appended(1, 2, "overloaded")], (
         "the settings are not applied yet"
@@ -359,7 +356,7 @@ def test_new_leader_does_not_reject_a_command_that_it_forwarded_earlier() -> Non
     harness = HandlerHarness(situation=FOLLOWING)
     harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
     harness.client_handler.take_messages()
-    harness.client_handler.view = SERVING
+    harness.context.view = SERVING
     harness.client_handler.on_leadership(True)
     assert harness.client_handler.take_messages() == []
     assert harness.client_handler.pending == 0

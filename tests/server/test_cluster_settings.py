@@ -17,7 +17,7 @@ from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
 from distinv.inventory.protocol.queries import decode_query_result
-from distinv.server.clients.handler import OlderClients
+from distinv.server.clients.handler import for_protocol
 from distinv.server.log.cluster_settings import SettingsProposer
 from distinv.sharedlog.relay import Relay
 from distinv.testing.virtual_hosts import Server
@@ -176,26 +176,25 @@ def refused(machine: StateMachine) -> tuple[bytes, str]:
     return result, f"s{session:016x}:1"
 
 
-EARLIER, PRESENT = NodeId(1), NodeId(2)
+EARLIER, PRESENT = 2, 3
 
 
 def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) -> None:
-    clients = OlderClients({EARLIER: 2, PRESENT: 3}.__getitem__)
     result, key = refused(machine)
     resolved = machine.query(query_builders.resolve(key).encode())
     level = machine.query(query_builders.list_levels().encode())
     other = RequestNotAppended(1, 1, 1, "gap", "", 0, None)
     for message in (Reply(1, 1, result), Answer(1, resolved), Answer(2, level), other):
-        assert clients.convert(PRESENT, message, machine) is message
-    assert clients.convert(EARLIER, other, machine) is other
-    assert clients.convert(EARLIER, Answer(2, level), machine) == Answer(2, level)
-    told = clients.convert(EARLIER, Reply(1, 1, result), machine).result
+        assert for_protocol(PRESENT, message, machine) is message
+    assert for_protocol(EARLIER, other, machine) is other
+    assert for_protocol(EARLIER, Answer(2, level), machine) == Answer(2, level)
+    told = for_protocol(EARLIER, Reply(1, 1, result), machine).result
     assert (result[1], told[1]) == (
         CodedRejection.__struct_config__.tag,
         TextRejection.__struct_config__.tag,
     )
     assert b"There is no item 'A'" in told
-    answer = decode_query_result(clients.convert(EARLIER, Answer(1, resolved), machine).result)
+    answer = decode_query_result(for_protocol(EARLIER, Answer(1, resolved), machine).result)
     assert answer.outcome == told  # type: ignore[union-attr]
 
 
@@ -205,6 +204,6 @@ def test_history_response_omits_fields_that_an_older_client_does_not_know(
 ) -> None:
     """Released clients reject a response with extra fields, which would end their watches."""
     answer = Answer(1, machine.query(query_builders.history((0, 0), 10).encode()))
-    fitted = OlderClients(lambda client: protocol).convert(NodeId(9), answer, machine)
+    fitted = for_protocol(protocol, answer, machine)
     assert msgspec.msgpack.decode(fitted.result) == msgspec.msgpack.decode(answer.result)[:fields]
     assert len(msgspec.msgpack.decode(fitted.result)) == fields

@@ -271,7 +271,7 @@ def test_dissolving_cluster_announces_no_leader(network: VirtualNetwork) -> None
 
 def test_dissolving_cluster_explains_rejection_to_client() -> None:
     harness = HandlerHarness()
-    harness.client_handler.view = LeadershipView(True, False, True, NodeId(1), None, True)
+    harness.context.view = LeadershipView(True, False, True, NodeId(1), None, True)
     harness.ask(1)
     (answer,) = harness.replies()
     assert isinstance(answer, RequestNotAppended)
@@ -315,7 +315,7 @@ def test_only_latest_dissolved_clusters_are_remembered(network: VirtualNetwork) 
     gone = [Dissolved(cluster_id, 77) for cluster_id in range(100, 120)]
     member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=gone)
     bound = member.config.limits.dissolved_remembered
-    assert member.engine.remembered == tuple(gone[-bound:])
+    assert member.engine.peers.dissolving.remembered == tuple(gone[-bound:])
     blank = Outsider(0)
     heard = blank.say(member, blank.beacon(0))
     shown = [each for each in heard if isinstance(each, ClusterDissolved)]

@@ -14,7 +14,7 @@ OLD, NEW, SECOND = b"old!", b"new!", 1_000_000
 
 
 def test_offline_key_user_is_remembered() -> None:
-    client_handler: Any = SimpleNamespace(clients={}, holders={})
+    client_handler: Any = SimpleNamespace(clients={}, permissions=SimpleNamespace(holders={}))
     connected_peers: list[tuple[int, tuple[str, int] | None, bytes, int]] = []
     endpoint: Any = SimpleNamespace(key_prints=(OLD, NEW), connected_peers=lambda: connected_peers)
     users = KeyUsers(client_handler, endpoint, {8: "n4"}.get)
@@ -22,7 +22,9 @@ def test_offline_key_user_is_remembered() -> None:
     def hear(peer: int, name: str, host: str, key: bytes, now: int) -> None:
         connected_peers[:] = [(peer, (host, 4000), key, now * SECOND)]
         client_handler.clients = {} if peer == 8 else {peer: now * SECOND}
-        client_handler.holders = {peer: make_claims(name, "till")} if name else {}
+        client_handler.permissions = SimpleNamespace(
+            holders={peer: make_claims(name, "till")} if name else {}
+        )
         users.update(now * SECOND)
 
     hear(1, "till-1", "10.0.0.1", OLD, 10)
@@ -52,7 +54,7 @@ def test_server_remembers_a_limited_number_of_key_users(monkeypatch: Any) -> Non
     monkeypatch.setattr(key_users, "_REMEMBERED_MAX", 3)
     monkeypatch.setattr(key_users, "_NAMED_MAX", 2)
     clients = {peer: peer * SECOND for peer in range(1, 6)}
-    client_handler: Any = SimpleNamespace(clients=clients, holders={})
+    client_handler: Any = SimpleNamespace(clients=clients, permissions=SimpleNamespace(holders={}))
     connected_peers = [(peer, (f"10.0.0.{peer}", 1), OLD, at) for peer, at in clients.items()]
     endpoint: Any = SimpleNamespace(key_prints=(OLD,), connected_peers=lambda: connected_peers)
     users = KeyUsers(client_handler, endpoint, lambda server: None)

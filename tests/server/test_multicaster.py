@@ -6,11 +6,13 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import pytest
+from partial_context import partial_context
 
 from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.entry import ORIGIN, Ballot, NodeId
 from distinv.multicast.api import Deliver, Group, LogMessage, MulticastAction, Unicast
+from distinv.server.context import Settings
 from distinv.server.log.multicaster import Multicaster
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Incoming
@@ -63,19 +65,16 @@ class Harness:
         self.ended: list[NodeId] = []
         self.link_resets = 0
         """Number of times that the links were reset."""
-        self.multicaster = Multicaster(
-            self.script,
-            name="script",
-            endpoint=self,  # type: ignore[arg-type]
+        self.self_id, self.unordered_bytes = NodeId(1), 1_000
+        self.context = partial_context(
+            settings=Settings("shop", "s1", 3, "bully", multicast_label="script"),
+            multicast=lambda context: self.script,
+            endpoint=self,
             group=("239.255.0.1", 4745),
-            group_bytes=1_000,
-            timing=Timing(),
-            limits=Limits(),
-            deliver=self._deliver,
-            on_failed=self._reset_links,
-            on_ended=lambda peer, now: self.ended.append(peer),
-            log=self.logged.append,
+            step=self._step,
+            lines=self.logged,
         )
+        self.multicaster = Multicaster(self.context, self._reset_links)
         for peer in PEERS:
             self.report(peer, "script")
 
@@ -91,8 +90,12 @@ class Harness:
 
     send_to = send
 
-    def _deliver(self, source: NodeId, message: Append, now: int) -> None:
-        self.delivered.append((source, message.ballot.term))
+    def _step(self, event: Any, now: int) -> None:
+        match event:
+            case events.Received(source, message):
+                self.delivered.append((source, message.ballot.term))
+            case events.MulticastEnded(peer):
+                self.ended.append(peer)
 
     def _reset_links(self, now: int) -> None:
         self.link_resets += 1
@@ -236,9 +239,7 @@ def test_actions_after_a_strategy_failure_are_skipped() -> None:
         None,
     ]
     harness = Harness(lambda: answers.pop(0))
-    harness.multicaster._deliver = lambda source, message, now: harness.multicaster.send(
-        PEERS, message, now
-    )
+    harness.context.step = lambda event, now: harness.multicaster.send(PEERS, event.message, now)
     harness.hear(b"")
     assert harness.sent == []
     assert harness.link_resets == 1

@@ -72,7 +72,7 @@ class Shop(VirtualCluster):
 
 
 def repairs(server):
-    return server.engine.control.maintenance.repairs
+    return server.engine.maintenance.repairs
 
 
 def withdrawn(server):
@@ -212,7 +212,7 @@ def test_store_that_fails_in_a_flush_is_given_up_at_once(for_job):
     session = append(server.machine, OpenCommand(1, "till"))[0].session
     append(server.machine, SessionCommand(session, 1, 1, calls.ship({"mug": 1}).encode()))
     if for_job:
-        server.engine._jobs.request(b"", lambda result, now: None)
+        server.engine.client_handler.jobs.request(b"", lambda result, now: None)
         server.engine.end_turn(shop.now)
     else:
         server.engine.flush(shop.now)
@@ -249,7 +249,7 @@ def test_snapshot_behind_the_store_is_followed_by_the_journal():
         shop.do(calls.ship({"mug": 1}))
         shop.until_repaired(victim)
         assert repairs(victim) == count
-    assert shop.leader.engine.control.maintenance.sender.floor() < victim.machine.position.index
+    assert shop.leader.engine.maintenance.sender.floor() < victim.machine.position.index
     assert victim.engine.node.log.base.index == 0
 
 

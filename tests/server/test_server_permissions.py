@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from partial_context import partial_context
 
 from distinv.api import calls, query_builders
 from distinv.config import Limits
@@ -21,9 +22,8 @@ from distinv.entry import ORIGIN, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.server.admin.requests import AdminRequests
-from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.clients.handler import ClientHandler, OlderClients
-from distinv.server.clients.permissions import SECOND_US, Permissions
+from distinv.server.clients.handler import ClientHandler, for_protocol
+from distinv.server.clients.permissions import SECOND_US
 from distinv.server.context import LeadershipView
 from distinv.wire.batch import (
     ClusterSettings,
@@ -60,13 +60,15 @@ class LeaderHarness:
         limits = limits or Limits()
         self.time_us = SECOND_US
         self.machine = StateMachine(":memory:")
-        permissions = Permissions(self.machine, lambda: self.time_us)
-        jobs = BackgroundJobs(9)
-        self.client_handler = ClientHandler(
-            self.machine, decode_command_untrusted, limits, jobs, permissions
+        self.context = partial_context(
+            machine=self.machine,
+            check_command=decode_command_untrusted,
+            limits=limits,
+            node=self,
+            view=SERVING,
         )
-        self.client_handler.view = SERVING
-        self.admin = AdminRequests(limits, permissions)
+        self.client_handler = ClientHandler(self.context)
+        self.admin = AdminRequests(self.context, self.client_handler.permissions)
         self.last = ORIGIN
         self.apply(ClusterSettings(protocol), OpenCommand(1, "boss"))
         self.boss = self.machine.session_of_nonce(1)
@@ -105,7 +107,7 @@ class LeaderHarness:
         return said[0] if said else self.client_handler.take_submissions()
 
     def admin_request(self, client: NodeId, what: str, name: str = "") -> Any:
-        event = self.admin.on_request(client, AdminRequest(5, what, 0, name=name), SERVING)
+        event = self.admin.on_request(client, AdminRequest(5, what, 0, name=name))
         answers = [message for _, message in self.admin.take_messages()]
         return answers[0] if answers else event
 
@@ -170,7 +172,7 @@ def test_follower_forwards_the_clients_claims() -> None:
     assert isinstance(
         shop.ask(TILL, opened.session, 2, RECEIVE, claims=boss), RequestNotAppended
     ), "a credential holder cannot forward claims"
-    shop.client_handler.view = LeadershipView(False, False, True, BOSS, None)
+    shop.context.view = LeadershipView(False, False, True, BOSS, None)
     shop.client_handler.on_request(
         TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True, claims=boss)
     )
@@ -178,7 +180,7 @@ def test_follower_forwards_the_clients_claims() -> None:
     assert leader == BOSS
     assert isinstance(passed, Request)
     assert decode_claims(passed.claims) == SELLER
-    shop.client_handler.permissions._protocol_of = lambda leader: 1
+    shop.context.endpoint.protocol_of = lambda leader: 1
     shop.client_handler.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True))
     (refused,) = shop.replies()
     assert refused.reason == "not_leader", "an older leader does not check claims"
@@ -277,7 +279,9 @@ def test_waiting_watcher_is_denied_after_revocation() -> None:
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.apply(shop.admin_request(BOSS, "revoke", "reader"))
     query = Query(1, False, 0, query_builders.history((0, 0), 9).encode(), 9)
-    shop.client_handler.reads.answer_watchers([(THIEF, query, shop.client_handler.holders[THIEF])])
+    shop.client_handler.reads.answer_watchers(
+        [(THIEF, query, shop.client_handler.permissions.holders[THIEF])]
+    )
     (denied,) = shop.replies()
     assert denied.reason == "permission_denied"
 
@@ -287,7 +291,7 @@ def test_older_client_gets_a_rejection_reason_it_knows() -> None:
     shop = LeaderHarness()
     denied = RequestNotAppended(1, 1, 1, "permission_denied", "boss was revoked", 0, None)
     for protocol, reason in ((1, "invalid_request"), (2, "permission_denied")):
-        found = OlderClients(lambda client, at=protocol: at).convert(BOSS, denied, shop.machine)
+        found = for_protocol(protocol, denied, shop.machine)
         assert found.reason == reason
 
 
@@ -295,9 +299,9 @@ def test_failed_revocation_does_not_block_the_client() -> None:
     shop = LeaderHarness()
     session = shop.open(TILL, 2)
     shop.admin_request(BOSS, "revoke", "till-7")
-    shop.admin.on_not_appended(["till-8"], SERVING)
+    shop.admin.on_not_appended(["till-8"])
     assert shop.admin.take_messages() == []
-    shop.admin.on_not_appended(["till-7"], SERVING)
+    shop.admin.on_not_appended(["till-7"])
     (failed,) = [message for _, message in shop.admin.take_messages()]
     assert failed.reason == "no_leader"
     assert len(shop.ask(TILL, session, 1, SHIP)) == 1
@@ -322,9 +326,11 @@ def test_revocation_works_while_a_server_is_down() -> None:
     """That server's protocol is unknown, but the log shows that all servers support revocations."""
     shop, order = LeaderHarness(), AdminRequest(5, "revoke", 0, name="till-7")
     alone = LeadershipView(True, False, True, BOSS, None, protocol=1)
-    assert shop.admin.on_request(BOSS, order, alone) == Revocation("till-7", True, "")
+    shop.context.view = alone
+    assert shop.admin.on_request(BOSS, order) == Revocation("till-7", True, "")
     earlier = LeaderHarness(protocol=1)
-    assert earlier.admin.on_request(BOSS, order, alone) is None
+    earlier.context.view = alone
+    assert earlier.admin.on_request(BOSS, order) is None
     ((_, failed),) = earlier.admin.take_messages()
     assert isinstance(failed, QueryFailed)
     assert "upgrade all servers first" in failed.detail
@@ -391,7 +397,7 @@ def test_follower_lets_the_leader_check_for_revoked_names() -> None:
     """The name has been allowed again, but this follower has not applied that yet."""
     shop = LeaderHarness()
     shop.apply(Revocation("till-7", True, ""))
-    shop.client_handler.view = LeadershipView(False, False, True, BOSS, None)
+    shop.context.view = LeadershipView(False, False, True, BOSS, None)
     shop.client_handler.on_request(TILL, Request(99 << 12, 1, 1, 1, SHIP))
     shop.client_handler.on_request(TILL, Request(99 << 12, 2, 1, 1, b""))
     shop.client_handler.on_open(TILL, OpenSession(9, "", 1))
@@ -414,7 +420,7 @@ def test_overlong_name_cannot_be_revoked() -> None:
 def test_client_cannot_obtain_replies_by_guessing_the_next_session_id() -> None:
     """The next session id is easy to guess, and a lagging follower does not know its owner."""
     shop = LeaderHarness()
-    shop.client_handler.view = LeadershipView(False, False, True, FOLLOWER, None)
+    shop.context.view = LeadershipView(False, False, True, FOLLOWER, None)
     ahead = (shop.last.index + 1) << 12
     asked = shop.ask(TILL, ahead, 1, SHIP, pass_on=True)
     assert asked.reason == "not_leader"
@@ -426,7 +432,8 @@ def test_client_cannot_obtain_replies_by_guessing_the_next_session_id() -> None:
 def test_revocation_must_be_retried_until_all_protocol_versions_are_known() -> None:
     shop = LeaderHarness(protocol=1)
     waiting = LeadershipView(True, False, True, BOSS, None, holdouts=(Holdout("s3", 0, True),))
-    assert shop.admin.on_request(BOSS, AdminRequest(5, "revoke", 0, name="till-7"), waiting) is None
+    shop.context.view = waiting
+    assert shop.admin.on_request(BOSS, AdminRequest(5, "revoke", 0, name="till-7")) is None
     ((_, failed),) = shop.admin.take_messages()
     assert isinstance(failed, QueryFailed)
     assert failed.reason == "not_yet"

@@ -98,7 +98,7 @@ def with_unrecorded_snapshot(**settings: Any) -> tuple[Simulation, SimServer, Mo
 
 def test_follower_delays_second_snapshot_until_the_first_is_journaled() -> None:
     run, server, _ = with_unrecorded_snapshot()
-    maintenance, leader = server.engine._maintenance, run.servers[0].node_id
+    maintenance, leader = server.engine.maintenance, run.servers[0].node_id
     maintenance.want(leader, server.now)
     assert maintenance.fetch.source is None
     let_pass(run, 2_100 * MS)

@@ -110,7 +110,7 @@ def test_endpoint_survives_hostile_connected_peer(datagrams: list[tuple[list[byt
     del network.hosts[a.address]
     for contents, pause_us in datagrams:
         body = b"".join(contents)
-        b.on_datagram(hostile._datagram(b.endpoint._boot, body), a.address)
+        b.on_datagram(hostile._datagram(b.endpoint.boot, body), a.address)
         b.endpoint.check()
         network.run(pause_us)
         b.endpoint.check()

@@ -51,13 +51,9 @@ def make_endpoint(
 
 
 class ClusterKeys:
-    def __init__(
-        self, context: Context, keyring: Keyring | None, announce: Callable[[], None]
-    ) -> None:
-        """`keyring` is None if the server has no key that can be changed. `announce` sends a beacon
-        immediately.
-        """
-        self.keyring = keyring
+    def __init__(self, context: Context, announce: Callable[[], None]) -> None:
+        """`announce` sends a beacon immediately."""
+        self.keyring = keyring = context.keyring
         self._endpoint = context.endpoint
         self._node = context.node.self_id
         self._settings = context.settings

@@ -19,7 +19,6 @@ from distinv.server.peers.announcer import Announcer
 from distinv.server.store.machine import StoreDigest
 from distinv.server.store.maintenance import Maintenance
 from distinv.wire.batch import LogCommand
-from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
     AdminRequest,
     Answer,
@@ -46,32 +45,27 @@ class Control:
         context: Context,
         client_handler: ClientHandler,
         announcer: Announcer,
-        keyring: Keyring | None,
+        maintenance: Maintenance,
         plugins: RunningPlugins,
     ) -> None:
+        self._context = context
         self._node = context.node
-        self._step = context.step
         self._send = context.send
         self._client_handler = client_handler
         self._permissions = client_handler.permissions
         self._announcer = announcer
-        self._update_leadership_view = context.update_leadership_view
-        self.admin = AdminRequests(
-            context.limits,
-            client_handler.permissions,
-            lambda: b"".join(context.endpoint.key_prints[:1]),
-        )
-        self.keys = ClusterKeys(context, keyring, lambda: announcer.announce_by(0))
-        self.keys.enforce(client_handler.permissions.machine.dropped_keys)
+        self.admin = AdminRequests(context, client_handler.permissions)
+        self.keys = ClusterKeys(context, lambda: announcer.announce_by(0))
+        self.keys.enforce(context.machine.dropped_keys)
         self.commits = CommitChecks(context, client_handler)
         self.plugins = plugins
         self.switches = SwitchRequests(context, client_handler, self.admin, plugins)
         self.disk: DiskSpace | None = None
         """Disk space of this server. The driver updates this value."""
-        self.maintenance: Maintenance
+        self.maintenance = maintenance
 
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
-        machine = self._permissions.machine  # A snapshot may have replaced the original machine.
+        machine = self._context.machine
         status = self._announcer.status(machine, number, digest)
         protocol, plugins = machine.cluster_settings.protocol, self.plugins
         return msgspec.structs.replace(
@@ -85,7 +79,7 @@ class Control:
             holdouts=tuple(self._describe_holdouts()) if protocol < self._node.protocol else (),
             election=plugins.election,
             multicast=plugins.multicast,
-            multicast_failed=plugins.multicast_failed,
+            multicast_failed=plugins.multicaster.failed,
             chosen_election=plugins.chosen.election.name,
             chosen_multicast=plugins.chosen.multicast.name,
             plugin_problems=tuple(plugins.problems.values()),
@@ -138,13 +132,13 @@ class Control:
 
     def _on_admin_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
         if message.what == "check":
-            self._update_leadership_view()
-            if not self.admin.denies(client, message, self._client_handler.view):
+            self._context.update_leadership_view()
+            if not self.admin.denies(client, message):
                 self.commits.on_request(client, message.number)
         elif message.what == "backup":
             self._on_backup(client, message)
         elif message.what == "switch":
-            self._update_leadership_view()
+            self._context.update_leadership_view()
             self.switches.on_request(client, message, now)
         elif message.what == "whoami":
             self._decide_admin_request(client, message, now)
@@ -155,11 +149,11 @@ class Control:
         """Answer with the index that a backup must reach to contain every acknowledged command."""
 
         def answer() -> None:
-            index = self._permissions.machine.position.index
+            index = self._context.machine.position.index
             self._send(client, Answer(message.number, index.to_bytes(8)), self._node.now)
 
-        self._update_leadership_view()
-        if not self.admin.denies(client, message, self._client_handler.view):
+        self._context.update_leadership_view()
+        if not self.admin.denies(client, message):
             self._client_handler.reads.after_barrier(client, message.number, answer)
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
@@ -178,16 +172,16 @@ class Control:
     def _decide_admin_request(
         self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
     ) -> None:
-        self._update_leadership_view()
-        request = self.admin.on_request(client, message, self._client_handler.view, term)
+        self._context.update_leadership_view()
+        request = self.admin.on_request(client, message, term)
         if isinstance(request, LogCommand):
             self._client_handler.submitted.append(request)
         elif request is not None:
-            self._step(request, now)
+            self._context.step(request, now)
 
     def _on_ping(self, client: NodeId, message: Ping, now: int) -> None:
-        self._update_leadership_view()
-        view = self._client_handler.view
+        self._context.update_leadership_view()
+        view = self._context.view
         pong = Pong(
             message.number,
             view.leader or 0,

@@ -46,8 +46,8 @@ class KeyUsers:
         for peer, address, key, seen_at in self._endpoint.connected_peers():
             user: tuple[str, str, int] | None = None
             # A credential holder keeps its identity when its address changes.
-            if peer in client_handler.holders:
-                user = client_handler.holders[peer].name, "", 0
+            if peer in client_handler.permissions.holders:
+                user = client_handler.permissions.holders[peer].name, "", 0
             elif (name := self._server_name(peer)) is not None:
                 # A server that forwards commands also appears as a client, so check for servers
                 # first.

@@ -53,11 +53,10 @@ class SwitchRequests:
         self._ask_at = self._give_up_at = 0
 
     def on_request(self, client: NodeId, request: AdminRequest, now: int) -> None:
-        view = self._client_handler.view
-        if self._admin.denies(client, request, view):
+        if self._admin.denies(client, request):
             return
         if self._request is not None:
-            self._admin.deny(client, request, _RETRY, view)
+            self._admin.deny(client, request, _RETRY)
             return
         self._request, self._lists = (client, request), {}
         self._query = PluginQuery(request.name[:80])  # Valid names fit, and so does the datagram.
@@ -78,21 +77,20 @@ class SwitchRequests:
         self.asking = rejection is None
         if rejection:
             self._request = None
-            self._admin.deny(client, request, rejection[:TEXT_CHARS_MAX], self._client_handler.view)
+            self._admin.deny(client, request, rejection[:TEXT_CHARS_MAX])
         elif not self.asking:
             self._client_handler.submitted.append(switch)
 
     def _rejection(self, switch: PluginSwitch) -> str:
         """Return the reason why this server cannot append a switch now, or "" if it can."""
-        view = self._client_handler.view
+        view = self._context.view
         if not self._context.node.uses_plugins:
             return "servers on a shared log use no election and no multicast, so none can be chosen"
         if not view.serving:
             return "no_leader" if view.leader is None else "not_leader"
         if not (switch.election or switch.multicast):
             return "name an election, a multicast, or both"
-        recorded = self._client_handler.permissions.machine.cluster_settings.protocol
-        if max(view.protocol, recorded) < Since.SWITCHES:
+        if self._context.usable_protocol < Since.SWITCHES:
             return view.explain_protocol("a switch", Since.SWITCHES) or _RETRY
         return ""
 
@@ -115,7 +113,7 @@ class SwitchRequests:
             return None if now < self._give_up_at else _RETRY
         own = self._reply_to(self._query)
         lists = {node.self_id: own} | {voter: self._lists[voter] for voter in reached}
-        current = self._client_handler.permissions.machine.plugins
+        current = context.machine.plugins
         problems = [
             self._problem("election", switch.election, current.election.name, lists),
             self._problem("multicast", switch.multicast, current.multicast.name, lists),
@@ -184,4 +182,4 @@ class SwitchRequests:
         if self._request is not None:
             reason = "not_leader" if self.asking else "not_yet"
             (client, request), self._request, self.asking = self._request, None, False
-            self._admin.deny(client, request, reason, self._client_handler.view)
+            self._admin.deny(client, request, reason)

@@ -7,14 +7,13 @@ number. It uses that number to append a session's commands once and in order.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Callable, Iterable
+from typing import Any
 
 from attrs import define
 from msgspec.structs import replace
 
 from distinv._util.field_types import TEXT_CHARS_MAX
-from distinv.config import Limits
 from distinv.credentials import Claims, encode_claims
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest, StoreDamaged
@@ -22,7 +21,7 @@ from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.clients.forwarding import Forwardable, Forwarder
 from distinv.server.clients.permissions import Permissions
 from distinv.server.clients.reads import ClientReads
-from distinv.server.context import LeadershipView
+from distinv.server.context import Context
 from distinv.server.store.machine import CommandResult, Machine
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand
 from distinv.wire.messages import (
@@ -33,25 +32,10 @@ from distinv.wire.messages import (
     Reply,
     Request,
     RequestNotAppended,
-    Servers,
     SessionEnded,
     SessionOpened,
 )
 from distinv.wire.versions import Since
-
-
-class Checked(Protocol):
-    """A command that has passed validation."""
-
-    @property
-    def protocol(self) -> int:
-        """The oldest protocol version that can execute the command."""
-        ...
-
-
-CheckCommand = Callable[[bytes], Checked]
-"""Function that decodes an untrusted command, or raises InvalidRequest."""
-
 
 _DISSOLVING = "this cluster is dissolving in favor of another cluster with the same name"
 
@@ -68,20 +52,14 @@ class _Waiter:
 class ClientHandler:
     """Handles the sessions, commands and queries of one server's clients."""
 
-    def __init__(
-        self,
-        machine: Machine,
-        check_command: CheckCommand,
-        limits: Limits,
-        jobs: BackgroundJobs,
-        permissions: Permissions,
-    ) -> None:
-        self._machine = machine
-        self._check_command = check_command
-        self._limits = limits
-        self.jobs = jobs
-        self.permissions = permissions
-        self._clients: dict[NodeId, int] = {}
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._check_command = context.check_command
+        self._limits = limits = context.limits
+        self.jobs = BackgroundJobs(limits.pending_reads)
+        self.permissions = Permissions(context)
+        self.clients: dict[NodeId, int] = {}
+        """The connected clients, each with the time of its last message."""
         self._waiting: dict[tuple[int, int], _Waiter] = {}
         """Clients to reply to when a command is applied, by (session, number)."""
         self._opening: dict[int, _Waiter] = {}
@@ -93,7 +71,7 @@ class ClientHandler:
         self._last_owner = 0, ""
         """Cache of the last (session, owner) pair checked. A session never changes its owner."""
         self._forwarder = Forwarder(limits)
-        self.reads = ClientReads(machine, limits, jobs, permissions, lambda: self.view, self._send)
+        self.reads = ClientReads(context, self.jobs, self.permissions, self._send)
         self.outbox: list[tuple[NodeId, Message]] = []
         """Outgoing messages, drained by `take_messages`."""
         self.submitted: list[LogCommand] = []
@@ -101,7 +79,6 @@ class ClientHandler:
         """Whether a command in this turn requires the cluster to switch to a newer protocol."""
         self.expects_damage = False
         """Whether some store is bad. A logged command stops each server that cannot apply it."""
-        self.view = LeadershipView(False, False, False, None, None)
         self.not_appended: dict[str, int] = {}
         """Number of rejected command attempts, by reason."""
         self.on_answered: Callable[[Request, int, bytes], None] | None = None
@@ -117,9 +94,9 @@ class ClientHandler:
 
     def explained(self, client: NodeId, replies: tuple[Any, ...]) -> tuple[Any, ...]:
         """Add the machine's advice to the replies to a client whose claims are known."""
-        if client not in self._clients:
+        if client not in self.clients:
             return replies
-        explain, claims = self._machine.explained, self.permissions.holders.get(client)
+        explain, claims = self._context.machine.explained, self.permissions.holders.get(client)
         return tuple([replace(each, result=explain(each.result, claims)) for each in replies])
 
     def take_submissions(self) -> list[LogCommand]:
@@ -129,16 +106,6 @@ class ClientHandler:
 
     def _send(self, client: NodeId, message: Message) -> None:
         self.outbox.append((client, message))
-
-    @property
-    def clients(self) -> Mapping[NodeId, int]:
-        """The connected clients, each with the time of its last message."""
-        return self._clients
-
-    @property
-    def holders(self) -> Mapping[NodeId, Claims]:
-        """The connected clients that use a credential."""
-        return self.permissions.holders
 
     @property
     def pending(self) -> int:
@@ -154,32 +121,28 @@ class ClientHandler:
 
     def record_activity(self, client: NodeId, now: int, claims: Claims | None = None) -> bool:
         """Record a message from a client. Return True if the client is new."""
-        new = client not in self._clients
-        if new and len(self._clients) >= self._limits.peers_max:
-            oldest = min(self._clients, key=self._clients.__getitem__)
-            del self._clients[oldest]
+        new = client not in self.clients
+        if new and len(self.clients) >= self._limits.peers_max:
+            oldest = min(self.clients, key=self.clients.__getitem__)
+            del self.clients[oldest]
             self.permissions.holders.pop(oldest, None)
         if new and claims is not None:
             self.permissions.holders[client] = claims
-        self._clients[client] = now
+        self.clients[client] = now
         return new
 
     def drop_idle_clients(self, before: int) -> None:
-        self._clients = {peer: seen for peer, seen in self._clients.items() if seen >= before}
-        self.permissions.keep(self._clients)
-        self.reads.keep(self._clients)
-        self._forwarder.keep(self._clients)
-
-    def push(self, servers: Servers, clients: Sequence[NodeId]) -> None:
-        """Send the server list to `clients`."""
-        self.outbox += [(client, servers) for client in clients]
+        self.clients = {peer: seen for peer, seen in self.clients.items() if seen >= before}
+        self.permissions.keep(self.clients)
+        self.reads.keep(self.clients)
+        self._forwarder.keep(self.clients)
 
     # --- commands -----------------------------------------------------------------------------
 
     def _reject(
         self, client: NodeId, key: tuple[int, int], copy: int, reason: str, detail: str = ""
     ) -> None:
-        view = self.view
+        view = self._context.view
         self.not_appended[reason] = self.not_appended.get(reason, 0) + 1
         if reason == "no_leader" and view.dissolving:
             detail = _DISSOLVING
@@ -190,7 +153,7 @@ class ClientHandler:
 
     def _rejection_reason(self) -> str | None:
         """Return the reason why commands are currently rejected, or None."""
-        view = self.view
+        view = self._context.view
         if not view.serving and view.leader is not None:
             return "not_leader"
         if not view.serving:
@@ -201,13 +164,13 @@ class ClientHandler:
 
     def _try_forward(self, client: NodeId, message: Forwardable) -> bool:
         """Forward a message to the leader if the client asks for it. Return True if forwarded."""
-        leader = self.view.leader
+        leader = self._context.view.leader
         if not message.pass_on or self._rejection_reason() != "not_leader" or leader is None:
             return False
         claims = self.permissions.holders.get(client)
         if claims is not None:
-            if not self.permissions.knows_claims(leader):
-                return False
+            if self._context.endpoint.protocol_of(leader) < Since.CLAIMS:
+                return False  # The leader is too old to check the permissions.
             message = replace(message, claims=encode_claims(claims))
         passed = self._forwarder.pass_on(client, message)
         if passed is not None:
@@ -216,7 +179,9 @@ class ClientHandler:
 
     def on_rejected(self, server: NodeId, message: RequestNotAppended) -> None:
         """Relay the leader's rejection of a forwarded attempt to the client."""
-        client = self._forwarder.on_rejected(message) if server == self.view.leader else None
+        client = (
+            self._forwarder.on_rejected(message) if server == self._context.view.leader else None
+        )
         if client is None:
             return
         # A redirect is useless to a client that cannot reach the leader, so make it retry here.
@@ -229,7 +194,11 @@ class ClientHandler:
 
         The client is answered from this server's log, which would otherwise wait for a heartbeat.
         """
-        if server == self.view.leader and self._forwarder.waiting and not self.reads.unsubmitted:
+        if (
+            server == self._context.view.leader
+            and self._forwarder.waiting
+            and not self.reads.unsubmitted
+        ):
             self.reads.after_barrier(None, 0, lambda: None)
 
     def on_open(self, client: NodeId, message: OpenSession) -> None:
@@ -241,22 +210,22 @@ class ClientHandler:
                 message = replace(message, name=claims.name)
             denied = self.permissions.check_name(message.name, claims)
             # A follower may not know yet that a revocation was undone.
-            if denied and self.view.serving:
+            if denied and self._context.view.serving:
                 self._reject(client, key, message.copy, "permission_denied", denied)
                 return
-        known = self._machine.session_of_nonce(message.nonce)
+        known = self._context.machine.session_of_nonce(message.nonce)
         taken = message.nonce in self._opening
         if known is not None:
             self.outbox.append((client, SessionOpened(message.nonce, known)))
         elif self._try_forward(client, message):
             pass
-        elif rejection is not None and not (taken and self.view.serving):
+        elif rejection is not None and not (taken and self._context.view.serving):
             # If a request to open a session was appended in an earlier leadership, its client keeps
             # waiting, because the request may still be applied.
             self._reject(client, key, message.copy, rejection)
         elif taken:
             self._opening[message.nonce] = _Waiter(client, message.copy)
-        elif len(message.name) > self._machine.limits.name_chars:
+        elif len(message.name) > self._context.machine.limits.name_chars:
             self._reject(
                 client, key, message.copy, "invalid_request", "the client name is too long"
             )
@@ -286,7 +255,7 @@ class ClientHandler:
         """Accept a command at most once, and only directly after the session's previous command."""
         session, number = message.session, message.number
         key = (session, number)
-        permissions = self.permissions
+        permissions, machine = self.permissions, self._context.machine
         claims = permissions.holders.get(client) if permissions.holders else None
         if message.claims:
             claims = permissions.claims_of(client, message.claims)
@@ -300,20 +269,20 @@ class ClientHandler:
                 self._reject(client, key, message.copy, self._rejection_reason() or "overloaded")
                 return
             self._last_owner = session, claims.name
-        if message.key and message.key in self._machine.dropped_keys:
+        if message.key and message.key in machine.dropped_keys:
             denied = f"the cluster key {message.key.hex()} has been dropped; use the new key"
             self._reject(client, key, message.copy, "permission_denied", denied)
             return
-        applied = self._machine.last_number(session)
+        applied = machine.last_number(session)
         if applied is not None and number <= applied:
-            result = self._machine.result(session, number)
+            result = machine.result(session, number)
             if result is not None:
                 self.outbox.append((client, Reply(session, number, result)))
             # A result is discarded only after the client has confirmed that it no longer needs it.
             return
-        serving = self.view.serving
+        serving = self._context.view.serving
         expires = claims is not None and claims.expires_s
-        if serving and (expires or permissions.revoking or self._machine.revoked):
+        if serving and (expires or permissions.revoking or machine.revoked):
             denial = permissions.check_request(message, claims)
             if denial is not None:
                 self._reject(client, key, message.copy, *denial)
@@ -359,11 +328,12 @@ class ClientHandler:
         if not message.command:
             return True  # An empty command is a cancellation.
         key = (message.session, message.number)
+        machine = self._context.machine
         try:
             command = self._check_command(message.command)
-            denied = "" if claims is None else self._machine.check_command_access(command, claims)
+            denied = "" if claims is None else machine.check_command_access(command, claims)
             if self.expects_damage and not denied:
-                self._machine.check_rows_for(command)
+                machine.check_rows_for(command)
         except InvalidRequest as problem:
             self._reject(client, key, message.copy, "invalid_request", str(problem))
             return False
@@ -375,12 +345,12 @@ class ClientHandler:
             self._deny(client, message, claims, denied)
             return False
         needed = command.protocol
-        if needed > self._machine.cluster_settings.protocol:
+        if needed > machine.cluster_settings.protocol:
             # A protocol version counts as enabled only once the log says so, because this server's
             # view of the cluster may change before the command is appended.
             detail = None
-            if needed > self.view.protocol:
-                detail = self.view.explain_protocol("the command", needed)
+            if needed > self._context.view.protocol:
+                detail = self._context.view.explain_protocol("the command", needed)
             else:
                 self.wants_settings = True
             reason = "overloaded" if detail is None else "version_mismatch"
@@ -464,12 +434,9 @@ class ClientHandler:
         self._forwarder.clear()
         self.reads.withdraw(withdrawn)
 
-    def on_installed(self, machine: Machine) -> None:
-        """Switch to the state from a newly installed snapshot.
-
-        If the snapshot contains the result that a client is waiting for, reply to that client.
-        """
-        self._machine = self.permissions.machine = machine
+    def on_installed(self) -> None:
+        """Reply to the waiting clients whose results are in a newly installed snapshot."""
+        machine = self._context.machine
         for key, waiter in list(self._waiting.items()):
             result = machine.result(*key)
             if result is not None:
@@ -480,7 +447,7 @@ class ClientHandler:
             if session is not None:
                 del self._opening[nonce]
                 self.outbox.append((waiter.client, SessionOpened(nonce, session)))
-        self.reads.on_installed(machine)
+        self.reads.serve()
 
 
 # --- older clients ------------------------------------------------------------------------------
@@ -490,20 +457,13 @@ class ClientHandler:
 _REASONS_SINCE = {"permission_denied": Since.CLAIMS, "store_damaged": Since.ROW_CHECKSUMS}
 
 
-class OlderClients:
-    def __init__(self, protocol_of: Callable[[NodeId], int]) -> None:
-        """`protocol_of` returns the newest protocol that both a client and this server support."""
-        self._protocol_of = protocol_of
-
-    def convert(self, client: NodeId, message: Any, machine: Machine) -> Any:
-        """Return the message, converted to this client's protocol version if necessary."""
-        kind = type(message)
-        if kind is RequestNotAppended and message.reason in _REASONS_SINCE:
-            earlier = self._protocol_of(client) < _REASONS_SINCE[message.reason]
-            return replace(message, reason="invalid_request") if earlier else message
-        if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= Since.MARKS:
-            return message
-        convert = (
-            machine.result_for_protocol_2 if kind is Reply else machine.query_result_for_protocol_2
-        )
-        return replace(message, result=convert(message.result))
+def for_protocol(protocol: int, message: Any, machine: Machine) -> Any:
+    """Return the message, converted to a client's protocol version if necessary."""
+    kind = type(message)
+    if kind is RequestNotAppended and protocol < _REASONS_SINCE.get(message.reason, 0):
+        return replace(message, reason="invalid_request")
+    if kind is Reply and protocol < Since.MARKS:
+        return replace(message, result=machine.result_for_protocol_2(message.result))
+    if kind is Answer and protocol < Since.MARKS:
+        return replace(message, result=machine.query_result_for_protocol_2(message.result))
+    return message

@@ -20,7 +20,6 @@ from distinv.entry import NodeId
 from distinv.errors import StoreDamaged
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import Context
-from distinv.server.store.machine import Machine
 from distinv.wire.batch import opened_at
 from distinv.wire.endpoint import Incoming
 from distinv.wire.mark import HASH_PREFIX_BYTES, Mark, decode_mark_untrusted
@@ -46,6 +45,7 @@ class _Fork(NamedTuple):
 
 class Histories:
     def __init__(self, context: Context, client_handler: ClientHandler) -> None:
+        self._context = context
         self._node = context.node
         self._send = context.send
         self._log = context.log
@@ -58,15 +58,11 @@ class Histories:
         """Servers that have this cluster's id but a different history."""
         self._mark = 0, b""
 
-    @property
-    def _machine(self) -> Machine:
-        return self._client_handler.permissions.machine  # A snapshot may replace the machine.
-
     def mark(self) -> bytes:
         """Return an encoded `Mark` that identifies the history applied so far, or b"" if no entry
         has been applied.
         """
-        machine = self._machine
+        machine = self._context.machine
         index, _, entry_hash = machine.position
         if index > self._mark[0]:
             with suppress(StoreDamaged):  # The previous mark is still part of the history.
@@ -94,9 +90,9 @@ class Histories:
         node = self._node
         if mark.log_index < node.log.base.index:
             try:
-                return self._machine.has_history(mark.seq, mark.number, mark.checksum)
+                return self._context.machine.has_history(mark.seq, mark.number, mark.checksum)
             except StoreDamaged:  # Like an archived row, a damaged row cannot be compared.
-                return not self._machine.has_lost(mark.seq)
+                return not self._context.machine.has_lost(mark.seq)
         own = node.log.position(mark.log_index)
         if own is not None and own.hash.startswith(mark.hash_prefix):
             return True
@@ -109,7 +105,7 @@ class Histories:
         Return None if this server may be too far behind to know. The session is checked because the
         ledger does not record rejected or canceled commands.
         """
-        machine = self._machine
+        machine = self._context.machine
         last = machine.last_number(query.session)
         if last is None:  # The session has expired or has not been opened yet.
             return True if opened_at(query.session) <= machine.position.index else None

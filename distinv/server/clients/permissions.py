@@ -7,15 +7,14 @@ is rejected for every client that uses it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Container
 from datetime import UTC, datetime
 
 from distinv.credentials import Claims, decode_claims
 from distinv.entry import NodeId
-from distinv.server.store.machine import Machine
+from distinv.server.context import Context
 from distinv.wire.batch import opened_at
 from distinv.wire.messages import Request
-from distinv.wire.versions import NEWEST_PROTOCOL, Since
 
 SECOND_US = 1_000_000
 
@@ -33,16 +32,8 @@ def _format_time(time_us: int) -> str:
 
 
 class Permissions:
-    def __init__(
-        self,
-        machine: Machine,
-        log_time_us: Callable[[], int],
-        protocol_of: Callable[[NodeId], int] = lambda server: NEWEST_PROTOCOL,
-    ) -> None:
-        """`protocol_of` returns the newest protocol that both a peer and this server support."""
-        self.machine = machine
-        self._log_time_us = log_time_us
-        self._protocol_of = protocol_of
+    def __init__(self, context: Context) -> None:
+        self._context = context
         self.holders: dict[NodeId, Claims] = {}
         """The claims of each connected client that uses a credential, by client id. A client cannot
         take over another client's id.
@@ -57,15 +48,11 @@ class Permissions:
         """Whether permissions must be checked, because a client uses a credential or a name has
         been revoked.
         """
-        return bool(self.holders or self.revoking or self.machine.revoked)
+        return bool(self.holders or self.revoking or self._context.machine.revoked)
 
     def keep(self, clients: Container[NodeId]) -> None:
         """Forget the claims of all clients that are not in `clients`."""
         self.holders = {peer: each for peer, each in self.holders.items() if peer in clients}
-
-    def knows_claims(self, server: NodeId) -> bool:
-        """Return whether `server` is new enough to check the permissions of forwarded requests."""
-        return self._protocol_of(server) >= Since.CLAIMS
 
     def claims_of(self, client: NodeId, passed_on: bytes) -> Claims | None:
         """Return a client's claims. For a forwarded request, the claims are decoded from
@@ -78,10 +65,10 @@ class Permissions:
 
     def check_name(self, name: str, claims: Claims | None) -> str:
         """Return an error message if the name is revoked or the credential has expired, else ""."""
-        if name in self.machine.revoked or name in self.revoking:
+        if name in self._context.machine.revoked or name in self.revoking:
             return f"{name} was revoked; create a new credential with a different name"
         end_us = 0 if claims is None else claims.expires_s * SECOND_US
-        if end_us and (now_us := self._log_time_us()) >= end_us:
+        if end_us and (now_us := self._context.node.time_us) >= end_us:
             return (
                 f"the credential of {name} expired on {_format_time(end_us)} (server time is "
                 f"{_format_time(now_us)}); create a new one with `distinv credential`"
@@ -103,15 +90,15 @@ class Permissions:
 
     def check_session(self, session: int, claims: Claims | None) -> str:
         """Return an error message if the session was opened under another name, else ""."""
-        owner = self.machine.session_name(session)
+        owner = self._context.machine.session_name(session)
         if claims is None or owner in (None, claims.name):
             return ""
         return f"session {session} does not belong to {claims.name}"
 
     def is_ahead(self, session: int) -> bool:
         """Return whether the session may be too new for this server to know about."""
-        known = self.machine.session_name(session) is not None
-        return not known and opened_at(session) > self.machine.position.index
+        known = self._context.machine.session_name(session) is not None
+        return not known and opened_at(session) > self._context.machine.position.index
 
     def check_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
         """Return (reason, detail) if the sender's name is revoked or its credential has expired,
@@ -123,10 +110,10 @@ class Permissions:
         session, command = message.session, message.command
         if claims is None and self.is_ahead(session):
             return "overloaded", ""
-        name = self.machine.session_name(session) if claims is None else claims.name
+        name = self._context.machine.session_name(session) if claims is None else claims.name
         if not command:
             # An empty command is a cancellation, which only fills a gap in the session's numbers. A
             # revoked name has no open sessions.
-            return ("session_expired", "") if name in self.machine.revoked else None
+            return ("session_expired", "") if name in self._context.machine.revoked else None
         denied = "" if name is None else self.check_name(name, claims)
         return ("permission_denied", denied) if denied else None

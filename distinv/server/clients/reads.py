@@ -10,20 +10,13 @@ from collections.abc import Callable, Container, Iterable
 
 from attrs import define
 
-from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest, StorageError, StoreDamaged, lost_seq
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.clients.permissions import Permissions
-from distinv.server.context import LeadershipView
-from distinv.server.store.machine import Machine
-from distinv.wire.messages import (
-    Answer,
-    Message,
-    Query,
-    QueryFailed,
-)
+from distinv.server.context import Context
+from distinv.wire.messages import Answer, Message, Query, QueryFailed
 
 _NO_CLIENT = NodeId(0)
 
@@ -45,18 +38,15 @@ class _Read:
 class ClientReads:
     def __init__(
         self,
-        machine: Machine,
-        limits: Limits,
+        context: Context,
         jobs: BackgroundJobs,
         permissions: Permissions,
-        view: Callable[[], LeadershipView],
         send: Callable[[NodeId, Message], None],
     ) -> None:
-        self._machine = machine
-        self._limits = limits
+        self._context = context
+        self._limits = context.limits
         self._jobs = jobs
         self._permissions = permissions
-        self._view = view
         self._send = send
         self._next_request_id = 1
         self.linearizable: dict[int, _Read] = {}
@@ -83,10 +73,6 @@ class ClientReads:
         """
         self.behind = [read for read in self.behind if read.client in clients]
 
-    def on_installed(self, machine: Machine) -> None:
-        self._machine = machine
-        self.serve()
-
     def withdraw(self, withdrawn: bool) -> None:
         """Stop or resume answering. Waiting clients are sent to another server."""
         self.is_withdrawn = withdrawn
@@ -102,19 +88,19 @@ class ClientReads:
         if claims is None:
             return False
         denied = self._permissions.check_name(claims.name, claims)
-        denied = denied or self._machine.check_query_access(query.query, claims)
+        denied = denied or self._context.machine.check_query_access(query.query, claims)
         if denied:
             self._send(client, QueryFailed(query.number, "permission_denied", denied, 0, None))
         return bool(denied)
 
     def on_query(self, client: NodeId, query: Query) -> None:
         claims = self._permissions.holders.get(client)
-        if query.min_seq and self._machine.has_lost(query.min_seq):
+        if query.min_seq and self._context.machine.has_lost(query.min_seq):
             self._fail_lost(client, query)
             return
         if not query.linearizable and not self.is_withdrawn:
             read = _Read(client, query, claims, 0)
-            if query.min_seq > self._machine.seq:
+            if query.min_seq > self._context.machine.seq:
                 if len(self.behind) < self._limits.pending_reads:
                     self.behind.append(read)
                 else:
@@ -160,13 +146,13 @@ class ClientReads:
 
     def _run(self, query: bytes) -> bytes | StoreDamaged:
         try:
-            return self._machine.query(query)
+            return self._context.machine.query(query)
         except StoreDamaged as damage:
             return damage
 
     def _reply(self, client: NodeId, query: Query, result: bytes | StorageError) -> None:
         if isinstance(result, StoreDamaged) and not self.has_intact_peer:
-            result = self._machine.failed_query(result)
+            result = self._context.machine.failed_query(result)
         if self.is_withdrawn or isinstance(result, StorageError):
             self._fail(client, query, "no_leader")
         else:
@@ -181,14 +167,14 @@ class ClientReads:
 
     def serve(self, request_ids: Iterable[int] | None = None) -> None:
         """Answer every read whose index has been applied."""
-        position = self._machine.position.index
+        position = self._context.machine.position.index
         for request_id in list(self.linearizable) if request_ids is None else request_ids:
             read = self.linearizable.get(request_id)
             if read is not None and 0 <= read.index <= position:
                 del self.linearizable[request_id]
                 self._answer(read)
         if self.behind:
-            seq = self._machine.seq
+            seq = self._context.machine.seq
             ready = [read for read in self.behind if read.query.min_seq <= seq]
             self.behind = [read for read in self.behind if read.query.min_seq > seq]
             for read in ready:
@@ -203,7 +189,7 @@ class ClientReads:
     def _fail(self, client: NodeId, query: Query, reason: str) -> None:
         if client == _NO_CLIENT:
             return
-        view = self._view()
+        view = self._context.view
         if reason == "no_leader" and view.leader is None and not view.quorum:
             reason = "no_quorum"
         message = QueryFailed(query.number, reason, "", view.leader or 0, view.leader_address)
@@ -220,10 +206,10 @@ class ClientReads:
         if self._denies(read.client, read.query, read.claims):
             return
         # The read is linearizable, so if this server has not reached `min_seq`, no server has.
-        if read.query.min_seq > self._machine.seq:
+        if read.query.min_seq > self._context.machine.seq:
             self._fail_lost(read.client, read.query)
             return
-        if self._machine.is_slow_query(read.query.query):
+        if self._context.machine.is_slow_query(read.query.query):
             self._answer_later(read)
             return
         self._reply(read.client, read.query, self._run(read.query.query))

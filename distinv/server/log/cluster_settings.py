@@ -111,8 +111,9 @@ class SettingsProposer:
         return [wanted, *commands]
 
 
-def follow_limits(context: Context, machine: Machine) -> None:
+def follow_limits(context: Context) -> None:
     """Compare the server's options with the recorded limits, and update `limit_options`."""
+    machine = context.machine
     if machine.cluster_settings.protocol < Since.CLUSTER_SETTINGS:
         return
     recorded, chosen = machine.cluster_settings.limits, dict(machine.chosen_limits)

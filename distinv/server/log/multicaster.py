@@ -29,10 +29,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
+from random import Random
 from zlib import crc32
 
 from distinv._util.field_types import NUMBER_MAX
-from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram
@@ -43,12 +43,14 @@ from distinv.multicast.api import (
     LogMessage,
     Multicast,
     MulticastAction,
+    MulticastContext,
+    MulticastFactory,
     OnlyLinks,
     Unicast,
 )
-from distinv.transport.api import Address
+from distinv.server.context import Context, plugin_random
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import Endpoint, Incoming
+from distinv.wire.endpoint import Incoming
 from distinv.wire.messages import Append, AppendAck, AppendMismatch, HeartbeatAck, MulticastBody
 
 WRAPPING_BYTES = len(encode(MulticastBody(bytes(1 << 16), NUMBER_MAX))) - (1 << 16)
@@ -66,40 +68,28 @@ _NAME_CHARS_MAX = 64
 class Multicaster:
     """Calls one engine's multicast strategy and executes its actions."""
 
-    def __init__(
-        self,
-        strategy: Multicast,
-        *,
-        name: str,
-        endpoint: Endpoint,
-        group: Address | None,
-        group_bytes: int,
-        timing: Timing,
-        limits: Limits,
-        deliver: Callable[[NodeId, Append, int], None],
-        on_failed: Callable[[int], None],
-        on_ended: Callable[[NodeId, int], None],
-        log: Callable[[events.LogMessage], None],
-    ) -> None:
-        """`on_failed(now)` is called if the strategy is disabled, and must reset the links.
-        `on_ended(peer, now)` is called when the strategy stops serving a peer for another reason.
-        """
-        self.group_bytes = group_bytes
-        self._on_ended = on_ended
-        self._endpoint = endpoint
-        self._group = group
-        self._body_bytes_max = limits.message_bytes - WRAPPING_BYTES
-        self._pause_us = timing.link_ack_us
-        self._deliver = deliver
+    def __init__(self, context: Context, on_failed: Callable[[int], None]) -> None:
+        """`on_failed(now)` is called if the strategy is disabled, and must reset the links."""
+        self._context = context
+        self._endpoint = context.endpoint
+        self._body_bytes_max = context.limits.message_bytes - WRAPPING_BYTES
         self._on_failed = on_failed
-        self._log = log
         self._called_at = -1
         """Time of the last `on_deadline` call to the strategy."""
         self.failed_in_turn = False
         """Whether the strategy failed in this turn. If so, the remaining multicast messages of the
         turn are dropped, because they may be meant for the strategy.
         """
-        self._use(strategy, name, 0)
+        strategy = self.create(context.multicast, plugin_random(context.random))
+        self._use(strategy, context.settings.multicast_label, 0)
+
+    def create(self, factory: MulticastFactory, random: Random) -> Multicast:
+        """Create a strategy for this server, without using it."""
+        context, endpoint = self._context, self._endpoint
+        group_bytes = 0 if context.group is None else endpoint.unordered_bytes - WRAPPING_BYTES
+        return factory(
+            MulticastContext(endpoint.self_id, random, context.timing, context.limits, group_bytes)
+        )
 
     def _use(self, strategy: Multicast | None, name: str, switches: int) -> None:
         self.strategy: Multicast | None = None if isinstance(strategy, OnlyLinks) else strategy
@@ -111,7 +101,7 @@ class Multicaster:
         self.failed = False
         """Whether the strategy has been disabled after an error."""
         self.uses_group = (
-            self._group is not None
+            self._context.group is not None
             and self.strategy is not None
             and getattr(strategy, "uses_group", True)
         )
@@ -140,7 +130,7 @@ class Multicaster:
             self.strategy = strategy
             self._disable_strategy(error, now)
         for peer in served:
-            self._on_ended(peer, now)
+            self._context.step(events.MulticastEnded(peer), now)
 
     def send(self, peers: Sequence[NodeId], message: Append, now: int) -> None:
         body = encode(message)
@@ -185,7 +175,7 @@ class Multicaster:
             if message.multicast is not None or peer not in self._reported:
                 self._reported[peer] = message.multicast
             if was_served and message.multicast not in self._same:
-                self._on_ended(peer, now)
+                self._context.step(events.MulticastEnded(peer), now)
         elif type(message) is AppendMismatch and self._reported.get(peer, "") is None:
             self._reported[peer] = ""  # The peer may be unable to read the strategy's messages.
 
@@ -210,7 +200,7 @@ class Multicaster:
             due = None if self.strategy is None else self.strategy.deadline()
             if due is None or due > self._called_at:
                 return due
-            return self._called_at + self._pause_us
+            return self._called_at + self._context.timing.link_ack_us
         except Exception:  # `on_deadline` repeats the call and handles the error.
             return self._called_at
 
@@ -256,7 +246,7 @@ class Multicaster:
         return isinstance(body, bytes | bytearray) and len(body) <= self._body_bytes_max
 
     def _execute(self, actions: Sequence[MulticastAction], now: int) -> None:
-        endpoint, group, instance = self._endpoint, self._group, self._instance
+        endpoint, group, instance = self._endpoint, self._context.group, self._instance
         wrapped, body = None, b""
         for action in actions:
             if self.strategy is None:
@@ -272,7 +262,7 @@ class Multicaster:
             elif isinstance(action, Deliver):
                 self._deliver_body(action.source, action.body, now)
             else:
-                self._log(events.LogMessage(action.level, action.text))
+                self._context.log(action.text, action.level)
 
     def _deliver_body(self, source: NodeId, body: bytes, now: int) -> None:
         """Deliver a multicast body if it is an `Append`, the only message allowed on this path."""
@@ -281,7 +271,7 @@ class Multicaster:
         except BadDatagram:
             return
         if isinstance(message, Append):
-            self._deliver(source, message, now)
+            self._context.step(events.Received(source, message), now)
 
     def _disable_strategy(self, error: Exception, now: int) -> None:
         if self.strategy is None:
@@ -293,7 +283,7 @@ class Multicaster:
             f"the multicast strategy {name} failed and has been disabled: {error!r}. This server "
             "will send over its links instead until it is restarted or the multicast is switched"
         )
-        self._log(events.LogMessage("error", text, error))
+        self._context.lines.append(events.LogMessage("error", text, error))
         self._on_failed(now)
 
 

@@ -18,21 +18,17 @@ from random import Random
 from typing import Any
 
 from distinv.core import events
-from distinv.election.api import ElectionContext, ElectionFactory
+from distinv.election.api import ElectionContext
 from distinv.errors import PluginError
-from distinv.multicast.api import MulticastContext
 from distinv.server.context import Context, plugin_random
 from distinv.server.log.multicaster import Multicaster
 from distinv.wire.batch import NO_PLUGINS, Chosen, ChosenPlugins
 
 
 class RunningPlugins:
-    def __init__(
-        self, context: Context, multicaster: Multicaster, own_election: ElectionFactory
-    ) -> None:
+    def __init__(self, context: Context, multicaster: Multicaster) -> None:
         self._context = context
-        self._multicaster = multicaster
-        self._own_election = own_election
+        self.multicaster = multicaster
         self.chosen = NO_PLUGINS
         """The choice that this server has last acted on."""
         self.election = context.settings.election_label
@@ -41,10 +37,6 @@ class RunningPlugins:
         """Name of the multicast in use, even if it has been disabled after an error."""
         self.problems: dict[str, str] = {}
         """Maps a kind of plugin to the reason why this server does not run the chosen one."""
-
-    @property
-    def multicast_failed(self) -> bool:
-        return self._multicaster.failed
 
     def failures(self) -> tuple[str, ...]:
         """Return a message for each running election, discovery or observer that has failed."""
@@ -78,7 +70,7 @@ class RunningPlugins:
         if election is None:
             name = own
             with suppress(Exception):  # The previous election then stays in use.
-                election = self._own_election(
+                election = context.election(
                     ElectionContext(context.node.self_id, random, context.timing)
                 )
         if election is not None:
@@ -86,7 +78,7 @@ class RunningPlugins:
             context.step(events.ElectionReplaced(name, election), now)
 
     def _switch_multicast(self, chosen: Chosen, now: int) -> None:
-        context, multicaster = self._context, self._multicaster
+        context, multicaster = self._context, self.multicaster
         own, random = context.settings.multicast_label, plugin_random(context.random)
         strategy = self._start("multicast", chosen.name, random, own, "fanout")
         self.multicast = "fanout" if strategy is None else chosen.name
@@ -98,12 +90,12 @@ class RunningPlugins:
         context, settings = self._context, self._context.settings
         if name not in (settings.elections if kind == "election" else settings.multicasts):
             raise PluginError(f"the cluster's {kind} {name!r:.40} is not installed")
-        common = context.node.self_id, random, context.timing
         try:
             if kind == "election":
-                return settings.elections[name](ElectionContext(*common))
-            given = MulticastContext(*common, context.limits, self._multicaster.group_bytes)
-            return settings.multicasts[name](given)
+                return settings.elections[name](
+                    ElectionContext(context.node.self_id, random, context.timing)
+                )
+            return self.multicaster.create(settings.multicasts[name], random)
         except PluginError:
             raise
         except Exception as error:  # A plugin can raise anything.

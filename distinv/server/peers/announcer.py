@@ -6,7 +6,7 @@ request.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 
 from distinv._util.hosts import format_address, without_zone
@@ -36,7 +36,6 @@ class Announcer:
         context: Context,
         client_handler: ClientHandler,
         dissolving: Dissolving,
-        targets: Callable[[], Sequence[Address]],
         mark: Callable[[], bytes],
         now: int,
     ) -> None:
@@ -46,7 +45,7 @@ class Announcer:
         self._client_handler = client_handler
         self._settings = context.settings
         self._dissolving = dissolving
-        self._targets = targets
+        self._targets = context.targets
         self._mark = mark
         self._timing = timing
         self._random = context.random

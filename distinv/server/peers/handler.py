@@ -5,7 +5,7 @@ These messages need no link, so any process that has the key can send them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from distinv.core import events
@@ -15,7 +15,6 @@ from distinv.server.log.cluster_settings import OtherLimits
 from distinv.server.peers.announcer import Announcer
 from distinv.server.peers.dissolving import Dissolved, Dissolving
 from distinv.server.peers.duplicate_identity import DuplicateIdentity
-from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import DuplicateSeen, Incoming, Notice, PeerSeen
 from distinv.wire.messages import (
@@ -44,20 +43,15 @@ class Peers:
         self,
         context: Context,
         client_handler: ClientHandler,
-        targets: Callable[[], Sequence[Address]],
         remembered: Sequence[Dissolved],
         now: int,
     ) -> None:
-        """The `targets` callback returns the addresses to send beacons to. `remembered` lists the
-        dissolved clusters that this server belonged to.
-        """
+        """`remembered` lists the dissolved clusters that this server belonged to."""
         timing, limits = context.timing, context.limits
         self._endpoint = context.endpoint
         self._step = context.step
         self.dissolving = Dissolving(context, remembered)
-        self.announcer = Announcer(
-            context, client_handler, self.dissolving, targets, self._beacon_mark, now
-        )
+        self.announcer = Announcer(context, client_handler, self.dissolving, self._beacon_mark, now)
         self.other_limits = OtherLimits(context)
         self.duplicates = DuplicateIdentity(
             node=context.node.self_id,

@@ -151,7 +151,7 @@ class ServerList:
         ):
             self._sent_to_clients = servers
             newcomers = [*self._client_handler.clients]
-        self._client_handler.push(servers, newcomers)
+        self._client_handler.outbox += [(client, servers) for client in newcomers]
         if isinstance(role, Leader):
             self._send_to_peers(role.peers, replace(servers, leader=node.self_id), now)
         else:

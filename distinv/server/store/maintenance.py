@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Protocol
 
 from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv._util.throttle import Throttle
@@ -14,49 +13,31 @@ from distinv.errors import StorageError
 from distinv.server.background_jobs import BackgroundJob, prepared
 from distinv.server.context import Context
 from distinv.server.store.machine import Machine
-from distinv.server.store.snapshot_fetch import SnapshotFetch, SnapshotSink
+from distinv.server.store.snapshot_fetch import SnapshotFetch
 from distinv.server.store.snapshot_sender import SnapshotSender, SnapshotSource
 from distinv.wire.messages import ServerInfo, SnapshotPart, SnapshotPull
 from distinv.wire.versions import Since
 
 
-class Stores(SnapshotSink, Protocol):
-    """The driver's part in replacing a store."""
-
-    def stand_in(self) -> Machine:
-        """Return an empty machine in memory, for a server that has lost its store."""
-        ...
-
-    def mark_outvoted(self) -> None:
-        """Durably record that the store must not be opened again. Raises StorageError."""
-        ...
-
-
 class Maintenance:
     """Maintains one server's store for as long as the server belongs to the same cluster."""
 
-    def __init__(
-        self,
-        context: Context,
-        make_copy: Callable[[], Callable[[], SnapshotSource]],
-        snapshot_sink: Stores,
-        servers: Callable[[], tuple[ServerInfo, ...]] = tuple,
-    ) -> None:
-        """The server calls `make_copy` on the event loop. It returns a function that copies the
-        store, and that function runs in a worker thread. `servers` lists the cluster's servers.
-        """
+    def __init__(self, context: Context, servers: Callable[[], tuple[ServerInfo, ...]]) -> None:
+        """`servers` lists the cluster's servers."""
         timing, limits = context.timing, context.limits
         self._node = context.node
         self._timing = timing
         self._limits = limits
         self._step = context.step
         self._send = context.send
-        self.sender = SnapshotSender(partial(prepared, make_copy), timing, limits)
+        self.sender = SnapshotSender(
+            lambda: prepared(context.stores.maker, context.machine), timing, limits
+        )
         self._endpoint = endpoint = context.endpoint
         self._log = context.log
         self._servers = servers
         self.fetch = SnapshotFetch(
-            snapshot_sink,
+            context.stores,
             timing,
             limits,
             lambda node: endpoint.protocol_of(node) >= Since.PIPELINING,
@@ -71,7 +52,6 @@ class Maintenance:
         self.has_work = True
         """Whether `take_jobs` may have a job to return."""
         self._checkpointing = False
-        self.stores = snapshot_sink
         self.problem = ""
         """The reason why this server's store must not be copied, or ""."""
         self.repairs = 0

@@ -102,7 +102,7 @@ class Repair:
 
     def _inspect(self, now: int) -> None:
         """Take a sample if the log is idle, and scrub the next rows."""
-        machine, timing = self._applier.machine, self._timing
+        machine, timing = self._context.machine, self._timing
         try:
             if now >= self._report_at and 0 < machine.position.index == self._reported_index:
                 self._comparison.sample(machine)
@@ -117,7 +117,7 @@ class Repair:
     # --- deciding -----------------------------------------------------------------------------
 
     def is_due(self, now: int) -> bool:
-        if self._applier.machine.damage and not self.damage:
+        if self._context.machine.damage and not self.damage:
             return True
         return (
             now >= self.due_at or self._server_list.is_changed or self._maintenance.purge_index > 0
@@ -154,12 +154,12 @@ class Repair:
         is_outvoted = self._comparison.is_outvoted(reports, majority)
         if is_outvoted:
             self.damage = _OUTVOTED
-            maintenance.stores.mark_outvoted()
-        if is_outvoted or (self.damage and not self._applier.machine.is_usable):
+            self._context.stores.mark_outvoted()
+        if is_outvoted or (self.damage and not self._context.machine.is_usable):
             self._withdraw(True)
             self._node.has_store = False
-            self._applier.machine.abandon()
-            self._applier.use(maintenance.stores.stand_in())
+            self._context.machine.abandon()
+            self._applier.use(self._context.stores.stand_in())
         problem = f"has a damaged store: {self.damage}"[:TEXT_CHARS_MAX] if self.damage else ""
         if not problem and self._comparison.is_disputed(reports, majority):
             problem = f"has a disputed store: {_DISPUTED}"
@@ -226,7 +226,7 @@ class Repair:
         self._report_at = now + (
             self._timing.compare_us if node.has_store else self._timing.retry_us
         )
-        self._reported_index = index = self._applier.machine.position.index
+        self._reported_index = index = self._context.machine.position.index
         maintenance = self._maintenance
         is_behind = maintenance.fetch.source is not None and not node.is_repairing
         abstains = is_behind or not node.has_store

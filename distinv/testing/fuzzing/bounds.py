@@ -62,7 +62,7 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
     """Return the table sizes of a server. Call this between turns."""
     node, client_handler = engine.consensus, engine.client_handler
     sizes = {
-        "clients": len(client_handler._clients),
+        "clients": len(client_handler.clients),
         "waiting": len(client_handler._waiting),
         "opening": len(client_handler._opening),
         "closing": len(client_handler._closing),
@@ -70,7 +70,7 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "reads": len(client_handler.reads.linearizable),
         "behind": len(client_handler.reads.behind),
         "watchers": len(engine._watchers.waiting),
-        "jobs": engine._jobs._count,
+        "jobs": engine.client_handler.jobs._count,
         "seen servers": engine._announcer.remembered[0],
         "told servers": engine._announcer.server_list.leader_list_size,
         "alarmed": engine._announcer.remembered[1],
@@ -82,7 +82,7 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "held": len(node.durability._held),
         "sessions": engine.machine.session_count,
         "admin requests": len(engine._admin._waiting),
-        "takers": engine._maintenance.sender.receivers,
+        "takers": engine.maintenance.sender.receivers,
         "other clusters": len(engine.peers.dissolving._others),
     }
     if node.bootstrap is not None:

@@ -381,7 +381,7 @@ class Insider(ServerFuzz):
         sending or receiving.
         """
         engine, node, copy = self.victim.engine, self.victim.engine.consensus, self._copy
-        sender, fetch = engine._maintenance.sender._snapshot, engine._maintenance.fetch
+        sender, fetch = engine.maintenance.sender._snapshot, engine.maintenance.fetch
         begun, offset = fetch._head, fetch._offset
         given = None if sender is None else sender.head
         heads = [each for each in (copy.head, begun, given) if each is not None]

@@ -72,7 +72,7 @@ class Links(Fuzz):
         )
 
     def _handshake(self) -> None:
-        self._hostile.connect(self._victim._id, VICTIM, self.now)
+        self._hostile.connect(self._victim.self_id, VICTIM, self.now)
         for _ in range(4):
             self._exchange(self._hostile, HOSTILE)
 
@@ -106,9 +106,9 @@ class Links(Fuzz):
         """Return a valid datagram, a wrong-key notice, or a datagram of another version."""
         choice = self._mutator.below(4)
         if choice == 0:
-            return self._hostile._datagram(self._victim._boot, self._chunk())
+            return self._hostile._datagram(self._victim.boot, self._chunk())
         print_ = self._random.randbytes(4)
-        head = Header(WRONG_KEY, print_, 0, NodeId(9), 5, self._victim._boot, 1)
+        head = Header(WRONG_KEY, print_, 0, NodeId(9), 5, self._victim.boot, 1)
         notice = encode_header(head)
         if choice == 1:
             return notice + PlainSeal().seal(0, 0, notice, b"")
@@ -123,7 +123,7 @@ class Links(Fuzz):
         return int(self._mutator.pick(EDGES)) % limit
 
     def _chunk(self) -> bytes:
-        peer = self._victim._peers.get(self._hostile._id)
+        peer = self._victim._peers.get(self._hostile.self_id)
         epoch, receiver = self._small(1 << 32), None
         if peer is not None and self._random.random() < 0.8:
             receiver = peer._receiver
@@ -158,7 +158,7 @@ class Links(Fuzz):
         kind, rest = (data[0] % 3, data[1:]) if data else (0, b"")
         victim = self._victim
         if kind == _CHUNKS:
-            datagram = self._hostile._datagram(victim._boot, rest[:60_000])
+            datagram = self._hostile._datagram(victim.boot, rest[:60_000])
         elif kind == _HEADED:
             datagram = self._headed(rest[:6].ljust(6, b"\0"), rest[6:60_000])
         else:
@@ -179,7 +179,7 @@ class Links(Fuzz):
         The ids may be those of the victim.
         """
         sender = choices[0] % 12 + 1
-        boots = (self._hostile._boot, victim_boot := self._victim._boot, choices[1] + 1, 2**64 - 1)
+        boots = (self._hostile.boot, victim_boot := self._victim.boot, choices[1] + 1, 2**64 - 1)
         header = encode_header(
             Header(
                 0,
@@ -202,7 +202,7 @@ class Links(Fuzz):
         if self._fed % 997 == 0:
             self.now += _LONG_US
         if self._fed % 8 == 0:
-            victim.send(self._hostile._id, bytes(700), self.now)
+            victim.send(self._hostile.self_id, bytes(700), self.now)
         if self._fed % 4 == 0:
             due = victim.deadline()
             if due is not None and due <= self.now:
@@ -223,8 +223,8 @@ class Links(Fuzz):
         for name, bound in endpoint_bounds(self._limits).items():
             assert sizes[name] <= bound, f"{name}: size {sizes[name]} exceeds the limit {bound}"
         honest, address = self._endpoint(100 + self._fed), ("10.0.0.3", 3)
-        honest.connect(self._victim._id, VICTIM, self.now)
-        honest.send(self._victim._id, b"works", self.now)
+        honest.connect(self._victim.self_id, VICTIM, self.now)
+        honest.send(self._victim.self_id, b"works", self.now)
         received: list[bytes] = []
         for _ in range(30):
             received += self._exchange(honest, address)

@@ -28,7 +28,8 @@ from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.admin.cluster_keys import make_endpoint
 from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJob
-from distinv.server.engine import Engine, Turn
+from distinv.server.context import Context
+from distinv.server.engine import Engine, Start, Turn
 from distinv.server.peers.identity_check import IdentityCheck
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checkers import SafetyViolation
@@ -233,11 +234,10 @@ class SimServer(Process):
     def _start_engine(self, recovered: Recovered, machine: StateMachine, random: Random) -> None:
         world = self.world
         self.engine_started, self._due = True, 0
-        self.engine = Engine(
-            self_id=self.node_id,
+        context = Context(
             settings=self._plugins.settings(),
-            config=world.config,
-            recovered=recovered,
+            timing=world.config.timing,
+            limits=world.config.limits,
             machine=machine,
             check_command=decode_command_untrusted,
             read_log=self.disk.read,
@@ -246,14 +246,11 @@ class SimServer(Process):
             multicast=self._plugins.multicast,
             targets=lambda: [BROADCAST],
             random=random,
-            now=self.now,
-            make_snapshot=self._snapshots.maker,
-            snapshot_sink=self._snapshots,
+            stores=self._snapshots,
             group=BROADCAST,
             keyring=self._keyring,
-            backend=self._backend(),
-            damage=self._damage,
         )
+        self.engine = Engine(context, Start(recovered, self.now, self._damage), self._backend())
         world.note(self.name, f"started; last log entry is {self.engine.node.log.last_index}")
         self.wake(world.now + 10)
 
