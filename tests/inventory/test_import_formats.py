@@ -199,6 +199,12 @@ def test_orders_that_amazon_fulfills_are_sold_on_request(shop: InventoryStore, p
     assert shop.available("PEN") == 2
 
 
+def test_amazon_report_that_is_mapped_by_hand_books_every_channel(shop, path) -> None:
+    path.write_text("amazon-order-id,sku,quantity,fulfillment-channel\n1,PEN,1,\n2,PEN,2,AFN\n")
+    shop.import_file(path, kind="orders", columns={"amazon-order-id": "reference"})
+    assert shop.available("PEN") == 6
+
+
 PRODUCTS = "Internal Reference,Quantity On Hand,Forecasted Quantity"
 
 

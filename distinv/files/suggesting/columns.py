@@ -174,6 +174,8 @@ def _add_system(columns: Columns, system: System, locations: Sequence[str]) -> N
     labels = {role: [*map(columns.label, each)] for role, each in cells.items()}
     if "on_hand" in columns.mapped:  # The user has chosen between the count and the books.
         labels.pop("counted", None)
+    if "reference" in columns.mapped:  # Jobs from before 0.4 do this, and book every channel.
+        labels.pop("channel", None)
     columns.skip = tuple(system.rules(labels, has_amount=bool(wanted.amount)))
 
 
