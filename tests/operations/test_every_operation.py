@@ -86,7 +86,7 @@ def run_in_store(steps):
 def test_every_operation_has_an_example():
     drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
     public = {each for each in d.OPERATION_SINCE if each.right != "operate"}
-    assert public - drawn == set(), "no builder in __all__ of api/calls.py creates these operations"
+    assert public - drawn == set(), "no exported builder in api/builders/ creates these operations"
 
 
 # --- credentials ----------------------------------------------------------------------------------
@@ -261,6 +261,8 @@ def test_incomplete_declaration_is_rejected():
             d.operation(right=right, may_be_late=False, **declared)(cls)
     with pytest.raises(TypeError, match="may_be_late"):
         d.operation(right="sell", **declared)
+    with pytest.raises(TypeError, match="add it to ROLES"):
+        d.operation(right="sell", may_be_late=False, **declared | {"kind": Kind.RESERVE})
     with pytest.raises(TypeError, match="Untouching, Shadowing: declare it"):
         d.require_all([Untouching, Shadowing], d.OPERATION_SINCE, "declare it")
 

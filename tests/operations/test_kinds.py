@@ -6,32 +6,14 @@ from distinv import InventoryStore
 from distinv.files.booking.import_history import _IMPORTED
 from distinv.files.reading.import_rows import FILE_KINDS, ImportRow, kind_of
 from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Kind, PutItem
-from distinv.inventory.protocol.history import (
-    LATE_KINDS,
-    NON_MOVING_KINDS,
-    SALE_KINDS,
-    SIDE_EFFECTS,
-    SIGNALS,
-)
-
-MOVEMENTS = {
-    # These need no further code.
-    "plain": {Kind.RECEIVE, Kind.ADJUST},
-    # Customers can return these goods, and an import of orders must not sell them again.
-    "sale": set(SALE_KINDS),
-    # See `_wanted` in apply/reversals.py, and database/replay.py.
-    "between locations": {Kind.TRANSFER},
-    # See `is_count` in protocol/history.py, apply/timeline.py, and files/booking/import_history.py.
-    "overwriting": {Kind.SET_ON_HAND, Kind.APPLY_COUNT},
-    # See apply/allowances.py, apply/timeline.py, and files/orders/balance.py.
-    "cancelling": {Kind.REVERSE, Kind.ALREADY_COUNTED},
-}
+from distinv.inventory.protocol.history import LATE_KINDS, NON_MOVING_KINDS, SIDE_EFFECTS, SIGNALS
+from distinv.inventory.protocol.kinds import ROLES, Role
 
 
 def test_every_kind_that_changes_stock_has_one_role():
-    listed = sorted(kind for kinds in MOVEMENTS.values() for kind in kinds)
-    assert listed == sorted(set(Kind) - NON_MOVING_KINDS), "add the new kind to MOVEMENTS"
-    assert set(listed) - LATE_KINDS == {*MOVEMENTS["overwriting"], Kind.ALREADY_COUNTED}
+    assert ROLES.keys() == set(Kind) - NON_MOVING_KINDS
+    overwriting = {kind for kind, role in ROLES.items() if role is Role.OVERWRITING}
+    assert ROLES.keys() - LATE_KINDS == {*overwriting, Kind.ALREADY_COUNTED}
 
 
 def test_every_kind_without_an_operation_is_classified():

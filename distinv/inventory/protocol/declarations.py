@@ -1,12 +1,11 @@
 """Decorators and base classes for declaring operations and queries.
 
-The declarations themselves are in `commands` and `queries`. The code for permissions, partitions,
+The declarations themselves are in `operations` and `queries`. The code for permissions, partitions,
 the ledger and protocol versions reads these declarations, so it needs no separate lists of
 operations. An incomplete declaration raises an error at import time.
 """
 
-from __future__ import annotations
-
+# Do not add `from __future__ import annotations`; see `operations`.
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import Enum, auto
 from typing import TYPE_CHECKING, ClassVar, TypeAlias, TypeVar
@@ -15,9 +14,7 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.credentials.rights import RIGHTS
-
-if TYPE_CHECKING:  # `commands` imports this module.
-    from distinv.inventory.protocol.commands import Kind, Metadata
+from distinv.inventory.protocol.kinds import ROLES, Kind
 
 
 class ArrayStruct(
@@ -90,6 +87,30 @@ Target: TypeAlias = (
 
 
 # --- operations -----------------------------------------------------------------------------------
+
+
+class NeverLate(ArrayStruct, frozen=True):
+    """The time of a movement that must change the stock even if a count has followed it."""
+
+    occurred_at_us: int | None
+
+
+class Metadata(ArrayStruct, frozen=True):
+    """Caller-supplied details that are recorded in the ledger with an operation."""
+
+    reason: str = ""
+    reference: str = ""
+    note: str = ""
+    occurred: int | NeverLate | None = None
+    """Time of the event. `NeverLate` needs protocol 3."""
+
+    @property
+    def occurred_at_us(self) -> int | None:
+        at = self.occurred
+        return at.occurred_at_us if isinstance(at, NeverLate) else at
+
+
+NO_METADATA = Metadata()
 
 
 class Across(Enum):
@@ -168,6 +189,8 @@ def operation(
     """
     if reason is not None and may_be_late is None:
         raise TypeError("an operation that can change `on_hand` must declare `may_be_late`")
+    if reason is not None and kind not in ROLES:
+        raise TypeError(f"{kind.name} can change `on_hand`; add it to ROLES in protocol/kinds.py")
 
     def declare(cls: Declared) -> Declared:
         _require_methods(cls, "check", "touches")

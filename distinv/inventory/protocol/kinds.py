@@ -1,0 +1,78 @@
+"""The kinds of ledger effects, and the role of each kind that changes the stock."""
+
+from enum import Enum, IntEnum, auto, unique
+
+
+@unique
+class Kind(IntEnum):
+    """Kind of a ledger effect. The numbers are stored on disk, so only append new ones."""
+
+    RECEIVE = 1
+    SHIP = 2
+    ADJUST = 3
+    SET_ON_HAND = 4
+    TRANSFER = 5
+    PUT_ITEM = 6
+    DELETE_ITEM = 7
+    PUT_LOCATION = 8
+    DELETE_LOCATION = 9
+    RESERVE = 10
+    EXTEND = 11
+    COMMIT = 12
+    RELEASE = 13
+    FULFILL = 14
+    EXPIRE = 15
+    OPEN_COUNT = 16
+    RECORD_COUNT = 17
+    APPLY_COUNT = 18
+    DISCARD_COUNT = 19
+    REVERSE = 20
+    SET_THRESHOLDS = 21
+    LOW_STOCK = 22
+    """Signals that an item's stock is low.
+
+    This signal, `OUT_OF_STOCK` and `BACK_IN_STOCK` are recorded after the effects that caused them.
+    """
+    OUT_OF_STOCK = 23
+    BACK_IN_STOCK = 24
+    KEY = 25
+    """Records the idempotency key of the command."""
+    ARCHIVE = 26
+    AMEND = 27
+    BACKORDER = 28
+    BACKORDER_READY = 29
+    """Signals that the goods for a waiting reservation are there."""
+    ALREADY_COUNTED = 30
+    """Cancels a late movement that a physical count already contains; see `apply.late`."""
+    REVISE_COUNT = 31
+    """Changes lines of an open stocktake as a side effect of another operation."""
+    REMOVE_FROM_COUNT = 32
+
+
+class Role(Enum):
+    """The treatment that a kind of stock movement needs, besides being applied."""
+
+    PLAIN = auto()
+    """Needs no further code."""
+    SALE = auto()
+    """Customers can return the goods, and an import of orders must not sell them again."""
+    BETWEEN_LOCATIONS = auto()
+    """See `_wanted` in `apply.reversals`, and `database.replay`."""
+    OVERWRITING = auto()
+    """See `history.is_count`, `apply.timeline` and `files.booking.import_history`."""
+    CANCELLING = auto()
+    """See `apply.allowances`, `apply.timeline` and `files.orders.balance`."""
+
+
+ROLES = {
+    Kind.RECEIVE: Role.PLAIN,
+    Kind.SHIP: Role.SALE,
+    Kind.ADJUST: Role.PLAIN,
+    Kind.SET_ON_HAND: Role.OVERWRITING,
+    Kind.TRANSFER: Role.BETWEEN_LOCATIONS,
+    Kind.FULFILL: Role.SALE,
+    Kind.APPLY_COUNT: Role.OVERWRITING,
+    Kind.REVERSE: Role.CANCELLING,
+    Kind.ALREADY_COUNTED: Role.CANCELLING,
+}
+"""The kinds that can change `on_hand`. `@operation` rejects such a kind if it is missing here."""
