@@ -12,6 +12,12 @@ results and rejections occur when the call is executed.
 """
 
 from distinv.api import calls as _calls
+
+# Mypy does not follow `__all__ +=`, so each topic is imported from its own module.
+from distinv.api.builders.catalog import *  # noqa: F403
+from distinv.api.builders.reservations import *  # noqa: F403
+from distinv.api.builders.stock import *  # noqa: F403
+from distinv.api.builders.stocktakes import *  # noqa: F403
 from distinv.api.calls import *  # noqa: F403
 
 __all__: list[str] = []

@@ -249,6 +249,7 @@ def module(sources: Sequence[str], start: str, members: Iterator[str]) -> str:
             origin = f"from {each.module} " if isinstance(each, ast.ImportFrom) else ""
             for alias in each.names:
                 imports.setdefault(alias.name, f"{origin}import {alias.name}")
+    imports.pop("*", None)
     imports.pop("AsyncMethods", None)  # Its own module must not import it.
     body = indent("\n\n".join(members), "    ")
     return "\n".join([HEADER, "# ruff: noqa: E501", *imports.values(), start, body, ""])

@@ -4,7 +4,7 @@ The builder holds the only signature and docstring of its command. It is public 
 `distinv.calls.<name>`, and the methods of the clients and the store are generated from it. The
 first line of its docstring is also the OpenAPI summary.
 
-To add a command, write its builder in `builders`, list it here in `__all__`, and run
+To add a command, write its builder in `builders`, list it in that module's `__all__`, and run
 tools/generate_methods.py.
 """
 
@@ -17,95 +17,32 @@ import msgspec
 from attrs import evolve
 
 from distinv.api import query_builders
-from distinv.api.arguments import (
-    Timeout,
-    metadata_of,
-    with_defaults,
-)
+from distinv.api.arguments import Timeout, metadata_of, with_defaults
 from distinv.api.backend import Backend
+from distinv.api.builders import catalog, reservations, stock, stocktakes
 from distinv.api.builders.base import IMPLICIT_TRUE as IMPLICIT_TRUE
 from distinv.api.builders.base import Call as Call
 from distinv.api.builders.base import CommandOptions as CommandOptions
 from distinv.api.builders.base import checked_key
-from distinv.api.builders.catalog import (
-    delete_item,
-    delete_location,
-    put_item,
-    put_location,
-    set_reorder_point,
-    set_thresholds,
-)
-from distinv.api.builders.reservations import (
-    amend,
-    backorder,
-    commit,
-    extend,
-    fulfill,
-    release,
-    reserve,
-)
-from distinv.api.builders.stock import (
-    adjust,
-    purchase,
-    receive,
-    reverse,
-    set_on_hand,
-    ship,
-    transfer,
-)
-from distinv.api.builders.stocktakes import (
-    apply_count,
-    discard_count,
-    open_count,
-    record_count,
-    remove_from_count,
-)
+from distinv.api.builders.catalog import *  # noqa: F403
+from distinv.api.builders.reservations import *  # noqa: F403
+from distinv.api.builders.stock import *  # noqa: F403
+from distinv.api.builders.stocktakes import *  # noqa: F403
 from distinv.api.corrections import warn_if_not_restocked
 from distinv.api.hold_attempts import OPEN_ATTEMPTS, send_observed
 from distinv.api.locations import warn_if_reopened, with_outcome
-from distinv.api.values import (
-    reading_replayed_result,
-    receipt_of,
-)
+from distinv.api.values import reading_replayed_result, receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import Command, Operation
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.model import (
-    Count,
-    Receipt,
-    Reservation,
-)
+from distinv.model import Count, Receipt, Reservation
 
-__all__ = [
-    "Call",
-    "adjust",
-    "amend",
-    "apply_count",
-    "backorder",
-    "commit",
-    "delete_item",
-    "delete_location",
-    "discard_count",
-    "execute",
-    "extend",
-    "fulfill",
-    "open_count",
-    "purchase",
-    "put_item",
-    "put_location",
-    "receive",
-    "record_count",
-    "release",
-    "remove_from_count",
-    "reserve",
-    "reverse",
-    "set_on_hand",
-    "set_reorder_point",
-    "set_thresholds",
-    "ship",
-    "transfer",
-]
+__all__ = ["Call", "execute"]
+__all__ += catalog.__all__
+__all__ += reservations.__all__
+__all__ += stock.__all__
+__all__ += stocktakes.__all__
 
 T = TypeVar("T")
 
@@ -166,7 +103,7 @@ def together(operations: Sequence[Operation], idempotency_key: str | None) -> Ca
 # --- Methods ----------------------------------------------------------------------------------
 
 BUILDERS: dict[str, Callable[..., Call[Any]]] = {
-    name: globals()[name] for name in __all__ if name != "Call"
+    name: globals()[name] for name in sorted(__all__) if name != "Call"
 }
 
 

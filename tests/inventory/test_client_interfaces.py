@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import pkgutil
 import re
 from functools import wraps
 from pathlib import Path
@@ -140,10 +141,12 @@ def test_shared_options_are_documented(group: str, options: Any) -> None:
 
 
 def test_every_command_builder_is_exported() -> None:
-    """Every function in `api/calls.py` that takes command options must be in `__all__`."""
+    """Every function that takes command options must be in its module's `__all__`."""
+    topics = pkgutil.iter_modules(distinv.api.builders.__path__, "distinv.api.builders.")
     builders = {
         name
-        for name, each in inspect.getmembers(calls, inspect.isfunction)
+        for module in [calls, *(pkgutil.resolve_name(topic.name) for topic in topics)]
+        for name, each in inspect.getmembers(module, inspect.isfunction)
         if each.__annotations__.get("options") == "Unpack[CommandOptions]"
     }
     assert builders == calls.BUILDERS.keys() == {*distinv.calls.__all__} - {"Call"}

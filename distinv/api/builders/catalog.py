@@ -8,27 +8,21 @@ from typing import Unpack
 import msgspec
 from attrs import evolve
 
-from distinv.api.arguments import (
-    attributes_of,
-    exact_int,
-    metadata_of,
-    names_of,
-    text,
-)
+from distinv.api.arguments import attributes_of, exact_int, metadata_of, names_of, text
 from distinv.api.builders.base import IMPLICIT_TRUE, Call, CommandOptions, call_of
-from distinv.api.values import (
-    last_item,
-    last_location,
-    receipt_of,
-)
+from distinv.api.values import last_item, last_location, receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
-from distinv.model import (
-    AttributeValue,
-    Item,
-    Location,
-    Receipt,
-)
+from distinv.model import AttributeValue, Item, Location, Receipt
+
+__all__ = [
+    "delete_item",
+    "delete_location",
+    "put_item",
+    "put_location",
+    "set_reorder_point",
+    "set_thresholds",
+]
 
 
 def put_item(

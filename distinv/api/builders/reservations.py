@@ -18,17 +18,13 @@ from distinv.api.arguments import (
     text,
 )
 from distinv.api.builders.base import Call, CommandOptions, call_of
-from distinv.api.values import (
-    last_reservation,
-)
+from distinv.api.values import last_reservation
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import LineRow
-from distinv.model import (
-    MAIN,
-    Lines,
-    Reservation,
-)
+from distinv.model import MAIN, Lines, Reservation
+
+__all__ = ["amend", "backorder", "commit", "extend", "fulfill", "release", "reserve"]
 
 own_commits = ContextVar("own_commits", default=(0, 0))
 """The reservation of a failed `hold`, and the number of commits that `if_held` overlooks for it.

@@ -7,26 +7,15 @@ from typing import Unpack
 
 from attrs import evolve
 
-from distinv.api.arguments import (
-    exact_int,
-    flag,
-    metadata_of,
-    rows_of,
-    sourcing_of,
-    text,
-)
+from distinv.api.arguments import exact_int, flag, metadata_of, rows_of, sourcing_of, text
 from distinv.api.builders.base import Call, CommandOptions, call_of
-from distinv.api.values import (
-    receipt_of,
-)
+from distinv.api.values import receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import LineRow
-from distinv.model import (
-    MAIN,
-    Lines,
-    Receipt,
-)
+from distinv.model import MAIN, Lines, Receipt
+
+__all__ = ["adjust", "purchase", "receive", "reverse", "set_on_hand", "ship", "transfer"]
 
 
 def receive(

@@ -5,30 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Literal, Unpack
 
-from distinv.api.arguments import (
-    exact_int,
-    flag,
-    id_of,
-    metadata_of,
-    names_of,
-    rows_of,
-    text,
-)
+from distinv.api.arguments import exact_int, flag, id_of, metadata_of, names_of, rows_of, text
 from distinv.api.builders.base import Call, CommandOptions, call_of
-from distinv.api.values import (
-    last_count,
-    last_count_lines,
-    receipt_of,
-)
+from distinv.api.values import last_count, last_count_lines, receipt_of
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
-from distinv.model import (
-    MAIN,
-    Count,
-    CountLine,
-    Lines,
-    Receipt,
-)
+from distinv.model import MAIN, Count, CountLine, Lines, Receipt
+
+__all__ = ["apply_count", "discard_count", "open_count", "record_count", "remove_from_count"]
 
 
 def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Call[Count]:
