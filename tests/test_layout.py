@@ -178,6 +178,7 @@ FORBIDDEN = {
     "partitions sync": "core server runtime cli",
     "runtime": "partitions web cli",
     "web": "core server runtime cli",
+    "testing": "cli",
 }
 """Layers, and the layers that they must not import, even inside a function."""
 EXCEPTIONS = {"distinv.inventory.calls"}

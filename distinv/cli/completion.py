@@ -24,19 +24,16 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from distinv.cli.main import make_parser  # Imported late to avoid an import cycle.
-
     try:
         import shtab
     except ImportError:
         raise ConfigError("shell completion requires shtab: pip install 'distinv[cli]'") from None
 
     files = {"FILE": shtab.FILE, "DIR": shtab.DIRECTORY}
-    parser = make_parser()
-    for action in _actions(parser):
+    for action in _actions(options.parser):
         if action.metavar in files:
             action.complete = files[action.metavar]  # type: ignore[attr-defined]
-    say(*shtab.complete(parser, options.shell).splitlines())
+    say(*shtab.complete(options.parser, options.shell).splitlines())
     return DONE
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import textwrap
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from distinv.cli.options import Commands
 
@@ -44,14 +44,18 @@ class HelpFormatter(argparse.HelpFormatter):
         return "\n".join([indent + line for line in self._split_lines(text, width - len(indent))])
 
 
-def group_commands(
-    parser: argparse.ArgumentParser, commands: Commands, groups: Mapping[str, Sequence[str]]
+def add_in_groups(
+    parser: argparse.ArgumentParser,
+    commands: Commands,
+    groups: Mapping[str, Sequence[Callable[[Commands], None]]],
 ) -> None:
-    """Group the commands under headings in the help text.
+    """Call the functions that add commands, and list the commands under their group's heading.
 
     argparse has no public API for this. Parsing and shell completion are not affected.
     """
-    summaries = {each.dest: each for each in commands._choices_actions}
     parser._positionals._group_actions.remove(commands)
-    for title, names in groups.items():
-        parser.add_argument_group(title)._group_actions += [summaries[name] for name in names]
+    for title, functions in groups.items():
+        first = len(commands._choices_actions)
+        for add in functions:
+            add(commands)
+        parser.add_argument_group(title)._group_actions += commands._choices_actions[first:]

@@ -17,11 +17,11 @@ from io import TextIOWrapper
 from typing import Any, NoReturn
 
 from distinv.cli import completion
-from distinv.cli.cluster import credentials, keys, limits, members, plugins, status, switch, top
+from distinv.cli.cluster import credentials, keys, limits, members, plugins, status, top
 from distinv.cli.doctor import command as doctor
 from distinv.cli.files import commands as files
-from distinv.cli.help import HelpFormatter, group_commands
-from distinv.cli.inventory import counts, reservations, stock, thresholds, watch
+from distinv.cli.help import HelpFormatter, add_in_groups
+from distinv.cli.inventory import catalog, counts, queries, reservations, stock, watch
 from distinv.cli.maintenance import archive, recovery, salvage, verify
 from distinv.cli.output import LogFormatter, print_json, say
 from distinv.cli.problems import UNAVAILABLE, USAGE_ERROR, describe, exit_status
@@ -35,35 +35,43 @@ from distinv.errors import (
     Unavailable,
 )
 
-_COMMANDS = (
-    *(serve, web, status, top, doctor, members, switch, limits, recovery, archive),
-    *(stock, reservations, counts, thresholds, watch, files, verify, salvage),
-    *(keys, credentials, plugins, completion, simulate, torture, demo),
-)
-
-
 _GROUPS = {
-    "run and monitor a cluster": ("serve", "web", "status", "top", "doctor"),
+    "run and monitor a cluster": (
+        serve.add_to,
+        web.add_to,
+        status.add_to,
+        top.add_to,
+        doctor.add_to,
+    ),
     "manage items and stock": (
-        *("items", "locations", "receive", "ship", "adjust", "transfer", "reverse"),
-        *("reorder-point", "count", "import", "export"),
+        catalog.add_items,
+        catalog.add_locations,
+        stock.add_to,
+        catalog.add_reorder_point,
+        counts.add_to,
+        files.add_to,
     ),
-    "query the stock": (
-        *("level", "levels", "available", "low-stock"),
-        *("ledger", "watch", "digest", "resolve"),
-    ),
-    "manage reservations": (
-        *("reserve", "backorder", "amend", "extend"),
-        *("commit", "release", "fulfill", "reservations"),
-    ),
-    "control access": ("keygen", "key", "credential", "revoke", "whoami"),
+    "query the stock": (queries.add_levels, queries.add_ledger, watch.add_to, queries.add_checks),
+    "manage reservations": (reservations.add_to,),
+    "control access": (keys.add_to, credentials.add_to),
     "maintain and recover a cluster": (
-        *("promote", "remove", "leave", "hand-over", "switch", "limits"),
-        *("backup", "restore", "recover", "verify", "salvage", "archive"),
+        members.add_to,
+        plugins.add_switch,
+        limits.add_to,
+        recovery.add_to,
+        verify.add_to,
+        salvage.add_to,
+        archive.add_to,
     ),
-    "demos, testing and setup": ("demo", "simulate", "torture", "plugins", "completion"),
+    "demos, testing and setup": (
+        demo.add_to,
+        simulate.add_to,
+        torture.add_to,
+        plugins.add_listing,
+        completion.add_to,
+    ),
 }
-"""Headings of `distinv --help`, with the commands listed under each."""
+"""Headings of `distinv --help`, with the functions that add the commands under each."""
 _SIGPIPE = 13
 """Signal number of SIGPIPE, hard-coded because Windows does not define it."""
 _CHOICES_MAX = 10
@@ -122,9 +130,8 @@ def make_parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
     commands = parser.add_subparsers(metavar="COMMAND", required=True, help="the command to run")
-    for command in _COMMANDS:
-        command.add_to(commands)
-    group_commands(parser, commands, _GROUPS)
+    parser.set_defaults(parser=parser)  # `distinv completion` describes the whole parser.
+    add_in_groups(parser, commands, _GROUPS)
     return parser
 
 

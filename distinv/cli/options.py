@@ -1,4 +1,4 @@
-"""Options shared by several commands, and helpers that turn them into a client."""
+"""Options shared by several commands, and helpers that turn them into settings."""
 
 from __future__ import annotations
 
@@ -7,13 +7,12 @@ import getpass
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from distinv.errors import ConfigError, OutcomeUnknown
+from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
@@ -21,7 +20,6 @@ if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
     from distinv.config import Config
     from distinv.credentials import Credential
-    from distinv.partitions.client import PartitionedClient
     from distinv.transport.api import TransportFactory
 
     Commands: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]
@@ -305,52 +303,6 @@ async def background_tasks() -> AsyncIterator[TaskGroup]:
         group.cancel_scope.cancel()
     if failure is not None:
         raise failure
-
-
-def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]) -> T:
-    """Connect to the cluster, run `work` with the client, and close the client."""
-    if getattr(options, "partitions", None) is not None:
-        # Commands that accept --partitions use only the methods that the ordinary client and the
-        # partitioned client have in common.
-        return with_partitions(options, lambda client: work(cast("InventoryClient", client)))
-    return run_on(options.backend, partial(_with_client, options, work))
-
-
-async def _with_client(
-    options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
-) -> T:
-    from distinv.api.backend import backend_of
-    from distinv.cli.doctor.other_clusters import with_cluster_hint  # Avoids an import cycle.
-
-    client = make_client(options, secret_of(options))
-    try:
-        async with client:
-            return await with_cluster_hint(options, lambda: work(client))
-    finally:
-        if (driver := backend_of(client).driver) is not None:
-            options.left = driver.left
-
-
-def with_partitions(
-    options: argparse.Namespace, work: Callable[[PartitionedClient], Awaitable[T]]
-) -> T:
-    """Like `with_client`, but for an inventory that is partitioned across several clusters."""
-    from distinv.partitions.client import PartitionedClient
-
-    key = secret_of(options)
-    names = [f"{options.cluster}-{number}" for number in range(1, options.partitions + 1)]
-    if hasattr(options, "reason"):  # Only commands that write have this option; see `add_metadata`.
-        options.left = OutcomeUnknown(
-            "The command may have been fully or partly applied. If it has an idempotency key, "
-            "retry it; otherwise run `distinv resolve --all` and check the ledger.",
-            idempotency_key=options.idempotency_key,
-        )
-
-    async def main() -> T:
-        async with PartitionedClient([make_client(options, key, name) for name in names]) as client:
-            return await work(client)
-
-    return run_on(options.backend, main)
 
 
 def secret_of(options: argparse.Namespace) -> bytes | Credential | None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from shlex import quote
 from typing import Any
 
@@ -62,16 +60,6 @@ def exit_status(error: DistinvError) -> int:
     if isinstance(error, Unavailable | OutcomeUnknown | ServerStopped | LogUnavailable):
         return UNAVAILABLE
     return USAGE_ERROR
-
-
-@contextmanager
-def advising(kind: type[DistinvError], advice: str) -> Iterator[None]:
-    """Add advice to any error of this type that the block raises."""
-    try:
-        yield
-    except kind as error:
-        error.add_note(advice)
-        raise
 
 
 def describe(error: DistinvError) -> dict[str, Any]:

@@ -10,8 +10,8 @@ import anyio
 import pytest
 from test_beacon_listener import beacon, datagrams
 
-from distinv.cli.doctor import other_clusters
-from distinv.cli.doctor.other_clusters import with_cluster_hint
+from distinv.cli import connection
+from distinv.cli.connection import with_cluster_hint
 from distinv.cli.problems import describe
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.errors import NoServer, Rejected
@@ -43,7 +43,7 @@ async def nobody() -> NoReturn:
 
 @pytest.fixture(autouse=True)
 def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(other_clusters, "SOON_S", 0.0)
+    monkeypatch.setattr(connection, "SOON_S", 0.0)
 
 
 async def test_no_server_error_lists_other_clusters() -> None:
@@ -81,7 +81,7 @@ async def test_no_server_error_suggests_doctor_if_no_cluster_is_found(
         await anyio.wait_all_tasks_blocked()
         await nobody()
 
-    monkeypatch.setattr(other_clusters, "LISTEN_S", 0.0)
+    monkeypatch.setattr(connection, "LISTEN_S", 0.0)
     with pytest.raises(NoServer) as raised:
         await with_cluster_hint(options(free_port()), nobody_for_a_while)
     assert "run `distinv doctor` for details" in describe(raised.value)["message"]

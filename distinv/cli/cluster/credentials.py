@@ -9,7 +9,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from distinv.cli.cluster.keys import make_stdout_private, write_secret
-from distinv.cli.options import Commands, add_client, add_json, with_client
+from distinv.cli.connection import with_client
+from distinv.cli.options import Commands, add_client, add_json
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE
 from distinv.credentials.rights import RIGHTS, SETS
@@ -22,13 +23,6 @@ if TYPE_CHECKING:
 
 def add_to(commands: Commands) -> None:
     _add_credential(commands)
-    whoami = commands.add_parser(
-        "whoami",
-        help="show your name and rights",
-        description="Show the name and rights that a server derives from your key or credential.",
-    )
-    add_client(whoami)
-    whoami.set_defaults(run=_run_whoami)
     revoke = commands.add_parser(
         "revoke",
         help="revoke a credential, or list revoked ones",
@@ -39,6 +33,13 @@ def add_to(commands: Commands) -> None:
     revoke.add_argument("--undo", action="store_true", help="lift the revocation")
     add_client(revoke)
     revoke.set_defaults(run=_run_revoke)
+    whoami = commands.add_parser(
+        "whoami",
+        help="show your name and rights",
+        description="Show the name and rights that a server derives from your key or credential.",
+    )
+    add_client(whoami)
+    whoami.set_defaults(run=_run_whoami)
 
 
 def _add_credential(commands: Commands) -> None:

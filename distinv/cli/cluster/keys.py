@@ -9,7 +9,8 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from distinv.cli.cluster.status import describe_key
-from distinv.cli.options import Commands, add_client, add_json, with_client
+from distinv.cli.connection import with_client
+from distinv.cli.options import Commands, add_client, add_json
 from distinv.cli.output import print_json, say, show_lines
 from distinv.cli.problems import DONE, UNAVAILABLE
 from distinv.errors import ConfigError, PermissionDenied

@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from distinv.cli.options import Commands, add_client, with_client
+from distinv.cli.connection import with_client
+from distinv.cli.options import Commands, add_client
 from distinv.cli.output import show_lines
 
 if TYPE_CHECKING:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from distinv.cli.options import Commands, add_client, with_client
+from distinv.cli.connection import with_client
+from distinv.cli.options import Commands, add_client
 from distinv.cli.output import show_lines
 
 if TYPE_CHECKING:
@@ -13,9 +14,10 @@ if TYPE_CHECKING:
 
 _MEMBERSHIP_COMMANDS = (
     (
-        "leave",
-        "decommission a running server",
-        "Make a server give up its vote and stop. Its data is no longer needed afterwards.",
+        "promote",
+        "make a server a voter",
+        "Make a server a voter now. If the number of voters would become even, a second server "
+        "is promoted too.",
     ),
     (
         "remove",
@@ -23,10 +25,9 @@ _MEMBERSHIP_COMMANDS = (
         "Remove a server from the voters, for example because it is permanently lost.",
     ),
     (
-        "promote",
-        "make a server a voter",
-        "Make a server a voter now. If the number of voters would become even, a second server "
-        "is promoted too.",
+        "leave",
+        "decommission a running server",
+        "Make a server give up its vote and stop. Its data is no longer needed afterwards.",
     ),
 )
 SUCCESSOR_S = 3.0

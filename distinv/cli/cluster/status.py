@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from distinv._util.hosts import format_address
+from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
-from distinv.cli.options import Commands, add_client, with_client
+from distinv.cli.options import Commands, add_client
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, UNAVAILABLE
 from distinv.errors import Unavailable

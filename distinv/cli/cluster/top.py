@@ -10,8 +10,9 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
-from distinv.cli.options import Commands, add_client, positive, require_extra, with_client
+from distinv.cli.options import Commands, add_client, positive, require_extra
 from distinv.cli.output import print_json, sanitize
 from distinv.cli.problems import DONE
 from distinv.errors import Unavailable

@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from distinv.cli.cluster.status import NOT_CHECKED, STATUS_TIMEOUT_S
+from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
 from distinv.cli.options import (
     Commands,
@@ -16,7 +17,6 @@ from distinv.cli.options import (
     config_of,
     secret_of,
     servers_of,
-    with_client,
 )
 from distinv.cli.output import show_lines
 from distinv.cli.problems import DONE, REJECTED

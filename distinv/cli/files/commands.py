@@ -7,9 +7,9 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
-from distinv.cli.files.mapping import add_mapping, mappings_of
+from distinv.cli.connection import with_client
 from distinv.cli.files.undo import run_undo
-from distinv.cli.options import Commands, add_client, add_partitions, with_client
+from distinv.cli.options import Commands, add_client, add_partitions
 from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, REJECTED, describe, exit_status
 from distinv.cli.times import add_moment
@@ -20,12 +20,25 @@ if TYPE_CHECKING:
 
 _SHOWN = 20
 _SHARED_OPTIONS = (
-    *("format", "import_id", "dry_run", "in_units", "decimal", "encoding", "sheet"),
-    *("layout", "guess"),
+    "format",
+    "import_id",
+    "dry_run",
+    "in_units",
+    "decimal",
+    "encoding",
+    "sheet",
+    "layout",
+    "guess",
 )
 _OWN_OPTIONS = (
-    *("kind", "create", "changed_orders", "archived_orders", "unmatched_returns"),
-    *("repeated_lines", "reference_prefix", "after_undo"),
+    "kind",
+    "create",
+    "changed_orders",
+    "archived_orders",
+    "unmatched_returns",
+    "repeated_lines",
+    "reference_prefix",
+    "after_undo",
 )
 """Arguments of `import_file` that `distinv import` has, but `distinv count import` lacks."""
 
@@ -136,7 +149,7 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
         choices=("csv", "json", "jsonl", "xlsx"),
         help="file format (default: detected from the content and the file name)",
     )
-    add_mapping(group)
+    _add_mapping(group)
     group.add_argument(
         "--decimal",
         choices=(".", ","),
@@ -177,6 +190,45 @@ def add_reading(parser: argparse.ArgumentParser) -> None:
         "--dry-run",
         action="store_true",
         help="show what would change and what would be rejected, without changing anything",
+    )
+
+
+def _add_mapping(parser: argparse._ActionsContainer) -> None:
+    parser.add_argument(
+        "--map",
+        metavar="HEADING=COLUMN",
+        action="append",
+        default=[],
+        help="map a heading to a column, as in --map Artikel=sku. Use HEADING= to ignore a "
+        "column. Use HEADING=on_hand@LOCATION for a column that holds the stock at one "
+        "location (can be repeated)",
+    )
+    parser.add_argument(
+        "--status",
+        metavar="NAME=MEANING",
+        action="append",
+        default=[],
+        help="say what a status means, as in --status Versandt=sold. The meaning is sold, cancel, "
+        "return or skip for orders, and in, out or skip for movements (can be repeated)",
+    )
+    parser.add_argument(
+        "--remember",
+        metavar="NAME",
+        help="read the file by the layout with this name, and save the layout that was used",
+    )
+    parser.add_argument(
+        "--layout", metavar="FILE", help="read the file by this TOML layout (default: detected)"
+    )
+    parser.add_argument(
+        "--guess",
+        action=argparse.BooleanOptionalAction,
+        help="guess the roles of columns without asking, or never guess (default: use the layout "
+        "that was confirmed for these headings; otherwise ask at a terminal, and guess elsewhere)",
+    )
+    parser.add_argument(
+        "--columns",
+        metavar="COLUMN,…",
+        help="column names for a file without headings, such as sku,quantity",
     )
 
 
@@ -247,11 +299,25 @@ def _import_file(options: argparse.Namespace, arguments: Mapping[str, Any]) -> I
         "on_error": "skip" if options.skip_errors else "stop",
         "separator": _separator_of(options),
         "refused_to": options.refused,
-        **mappings_of(options),
+        **_mappings_of(options),
         **arguments,
     }
     given = {name: value for name, value in given.items() if value is not None}
     return import_by_layout(options, given, show)
+
+
+def _mappings_of(options: argparse.Namespace) -> dict[str, Any]:
+    """Return the `columns` and `statuses` arguments of an import. Raises InvalidRequest."""
+    from distinv.files.text_options import column_list, column_mapping, status_mapping
+
+    given = {"columns": column_mapping(options.map), "statuses": status_mapping(options.status)}
+    if options.columns is not None:
+        if options.map:
+            raise InvalidRequest(
+                "--columns is for files without headings, and cannot be combined with --map"
+            )
+        return {"columns": column_list(options.columns), "statuses": given["statuses"] or None}
+    return {what: mapping or None for what, mapping in given.items()}
 
 
 def _separator_of(options: argparse.Namespace) -> str | None:

@@ -13,9 +13,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+import msgspec
+
+from distinv.cli.connection import with_client
 from distinv.cli.files.confirming import Unattended, confirm
-from distinv.cli.files.mapping import old_mappings
-from distinv.cli.options import with_client
 from distinv.cli.output import say
 from distinv.cli.progress import progress_bar
 from distinv.errors import AnswerNeeded, InvalidRequest, StorageError
@@ -43,7 +44,7 @@ def _run(options: argparse.Namespace, given: dict[str, Any], show: Show | None) 
         return _import(options, given if options.layout else _reviewed(options, given, show))
     name = quote(os.fsencode(options.remember), safe="")
     path = config_folder() / "layouts" / f"{name}.{given['kind']}.toml"
-    old = old_mappings(config_folder(), options.remember)
+    old = _old_mappings(config_folder(), options.remember)
     saved = Layout.load(path) if os.path.exists(path) and not options.layout else None
     if saved:
         try:
@@ -127,3 +128,19 @@ def _save(report: ImportReport, path: Path) -> None:
         say(f"note: saved the layout in {path}", to=sys.stderr)
     except StorageError as error:
         say(f"warning: the layout was not saved: {error}", to=sys.stderr)
+
+
+def _old_mappings(folder: Path, name: str) -> dict[str, dict[str, str]]:
+    """Return the `columns` and `statuses` that `--remember` saved up to release 0.3."""
+    kept = {what: _read_kept(folder / f"{what}.json") for what in ("columns", "statuses")}
+    return {what: each[name] for what, each in kept.items() if each.get(name)}
+
+
+def _read_kept(path: Path) -> dict[str, dict[str, str]]:
+    """Return the saved mappings in a file, by name. Raises InvalidRequest."""
+    try:
+        if not path.exists():
+            return {}
+        return msgspec.json.decode(path.read_bytes(), type=dict[str, dict[str, str]])
+    except (OSError, msgspec.DecodeError) as error:
+        raise InvalidRequest(f"cannot read {path}: {error}. Fix or delete the file") from None

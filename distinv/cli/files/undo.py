@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from distinv.cli.options import with_client
+from distinv.cli.connection import with_client
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE, REJECTED
 from distinv.cli.progress import showing_progress

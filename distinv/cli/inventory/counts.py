@@ -3,29 +3,20 @@
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from distinv.cli.files.commands import add_reading, run_import
-from distinv.cli.inventory.common import (
-    LEVEL_COLUMNS,
-    add_command,
-    add_limit,
-    add_local,
-    add_metadata,
-    lines_of,
-    metadata_of,
-    read_options_of,
-    read_pages,
-    show,
-    show_receipt,
-)
-from distinv.cli.options import Commands, add_client, count, whole, with_client
+from distinv.cli.inventory.common import add_command, add_limit, add_local, add_metadata
+from distinv.cli.inventory.handlers import call, lists, sends
+from distinv.cli.inventory.tables import LEVEL_COLUMNS, show, show_receipt
+from distinv.cli.options import Commands, add_client, count, whole
 from distinv.cli.output import show_lines
 from distinv.cli.times import exact_time
 from distinv.errors import InsufficientStock
 
 if TYPE_CHECKING:
-    from distinv.model import Count
+    from distinv.model import Count, CountLine
 
 _COLUMNS = ("id", "location", "state", "created_at", "reference", "version")
 _LINE_COLUMNS = ("sku", "expected", "counted", "variance", "superseded")
@@ -36,17 +27,19 @@ def add_to(commands: Commands) -> None:
     steps: Commands = commands.add_parser(
         "count", help=text, description=text[:1].upper() + text[1:] + "."
     ).add_subparsers(title="steps", required=True, help="the step to run")
-    opened = add_command(steps, "open", _open, "start a stocktake of one location")
+    opened = add_command(
+        steps, "open", sends("open_count", _show_opened), "start a stocktake of one location"
+    )
     opened.add_argument("--location", default="main", help="location to count")
     add_metadata(opened)
     for name, text in (
         ("record", "record counted quantities (with --occurred-at if they were counted earlier)"),
         ("add", "add to counted quantities, for a SKU that is on several shelves"),
     ):
-        record = add_command(steps, name, _record, text)
+        record = add_command(steps, name, sends("record_count", _show_recorded), text)
         _add_id(record)
         record.add_argument(
-            "line",
+            "lines",
             nargs="+",
             metavar="SKU=COUNTED",
             help="an item and its counted quantity, which may be 0",
@@ -59,9 +52,11 @@ def add_to(commands: Commands) -> None:
         )
         record.set_defaults(add=name == "add")
         add_metadata(record)
-    removed = add_command(steps, "remove", _remove, "remove lines, leaving their stock unchanged")
+    removed = add_command(
+        steps, "remove", sends("remove_from_count"), "remove lines, leaving their stock unchanged"
+    )
     _add_id(removed)
-    removed.add_argument("sku", nargs="+", metavar="SKU", help="item whose line to remove")
+    removed.add_argument("skus", nargs="+", metavar="SKU", help="item whose line to remove")
     add_metadata(removed)
     reading = steps.add_parser(
         "import",
@@ -75,17 +70,27 @@ def add_to(commands: Commands) -> None:
     add_reading(reading)
     add_client(reading)
     reading.set_defaults(run=_import)
-    shown = add_command(steps, "show", _show, "compare counted and expected quantities")
+    shown = add_command(
+        steps, "show", sends("get_count", _show), "compare counted and expected quantities"
+    )
     _add_id(shown)
     add_local(shown)
     uncounted = add_command(
-        steps, "uncounted", _uncounted, "list the stock that is not counted yet"
+        steps,
+        "uncounted",
+        lists("list_uncounted", "levels", LEVEL_COLUMNS),
+        "list the stock that is not counted yet",
     )
     _add_id(uncounted)
     uncounted.add_argument("--prefix", default="", help="only SKUs that start with this prefix")
     add_limit(uncounted)
     add_local(uncounted)
-    listed = add_command(steps, "list", _list, "list stocktakes, including closed ones")
+    listed = add_command(
+        steps,
+        "list",
+        lists("list_counts", "counts", _COLUMNS),
+        "list stocktakes, including closed ones",
+    )
     add_limit(listed)
     add_local(listed)
     applied = add_command(
@@ -103,7 +108,7 @@ def add_to(commands: Commands) -> None:
     )
     add_metadata(applied)
     discarded = add_command(
-        steps, "discard", _discard, "close a stocktake without changing the stock"
+        steps, "discard", sends("discard_count"), "close a stocktake without changing the stock"
     )
     _add_id(discarded)
     add_metadata(discarded)
@@ -113,80 +118,32 @@ def _add_id(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("count", metavar="ID", type=count, help="stocktake id")
 
 
-def _open(options: argparse.Namespace) -> int:
-    opened = with_client(
-        options, lambda client: client.open_count(location=options.location, **metadata_of(options))
-    )
+def _show_opened(options: argparse.Namespace, opened: Count) -> int:
     return show_lines(
         options, opened, f"{_title(opened)}: distinv count record {opened.id} SKU=COUNTED …"
     )
 
 
-def _record(options: argparse.Namespace) -> int:
-    lines = lines_of(options)
-    recorded = with_client(
-        options,
-        lambda client: client.record_count(
-            options.count, lines, add=options.add, **metadata_of(options)
-        ),
-    )
+def _show_recorded(options: argparse.Namespace, recorded: Sequence[CountLine]) -> int:
     return show(options, {"count": options.count, "lines": recorded}, _LINE_COLUMNS, recorded)
 
 
-def _remove(options: argparse.Namespace) -> int:
-    receipt = with_client(
-        options,
-        lambda client: client.remove_from_count(options.count, options.sku, **metadata_of(options)),
-    )
-    return show_receipt(options, receipt)
-
-
-def _import(options: argparse.Namespace) -> int:
-    return run_import(options, kind="count", count=options.count)
-
-
-def _show(options: argparse.Namespace) -> int:
-    found = with_client(
-        options, lambda client: client.get_count(options.count, **read_options_of(options))
-    )
+def _show(options: argparse.Namespace, found: Count) -> int:
     return show(options, found, _LINE_COLUMNS, found.lines, title=_title(found))
-
-
-def _uncounted(options: argparse.Namespace) -> int:
-    rows, seq = read_pages(
-        options,
-        lambda client, after, limit: client.list_uncounted(
-            options.count, options.prefix, after, limit, **read_options_of(options)
-        ),
-    )
-    return show(options, {"levels": rows, "as_of": seq}, LEVEL_COLUMNS, rows)
 
 
 def _title(found: Count) -> str:
     return f"stocktake {found.id} at {found.location} is {found.state}"
 
 
-def _list(options: argparse.Namespace) -> int:
-    rows, seq = read_pages(
-        options,
-        lambda client, after, limit: client.list_counts(after, limit, **read_options_of(options)),
-    )
-    return show(options, {"counts": rows, "as_of": seq}, _COLUMNS, rows)
+def _import(options: argparse.Namespace) -> int:
+    return run_import(options, kind="count", count=options.count)
 
 
 def _apply(options: argparse.Namespace) -> int:
-    on_shortage: Literal["reject", "release_held"]
     on_shortage = "release_held" if options.release_held else "reject"
     try:
-        receipt = with_client(
-            options,
-            lambda client: client.apply_count(
-                options.count,
-                on_shortage=on_shortage,
-                if_version=options.if_version,
-                **metadata_of(options),
-            ),
-        )
+        receipt = call(options, "apply_count", on_shortage=on_shortage)
     except InsufficientStock as rejection:
         if rejection.reason != "count_outdated":
             rejection.add_note(
@@ -196,11 +153,4 @@ def _apply(options: argparse.Namespace) -> int:
         elif others := [repr(each.sku) for each in rejection.shortages[1:]]:
             rejection.add_note(f"The same applies to {', '.join(others)}.")
         raise
-    return show_receipt(options, receipt)
-
-
-def _discard(options: argparse.Namespace) -> int:
-    receipt = with_client(
-        options, lambda client: client.discard_count(options.count, **metadata_of(options))
-    )
     return show_receipt(options, receipt)

@@ -13,18 +13,14 @@ from distinv.cli.inventory.common import (
     add_metadata,
     add_sourcing,
     add_timing,
-    lines_of,
-    metadata_of,
-    print_reservations,
-    print_unapplied,
-    read_options_of,
-    read_pages,
-    sourcing_of,
+    parse_line,
 )
-from distinv.cli.options import Commands, count, duration, row_count, whole, with_client
+from distinv.cli.inventory.handlers import call, read_pages, sends
+from distinv.cli.inventory.tables import print_reservations, print_unapplied
+from distinv.cli.options import Commands, count, duration, row_count, whole
 from distinv.cli.output import print_json, say
-from distinv.cli.problems import DONE, advising
-from distinv.errors import InsufficientStock, QuantityExceeded, StaleVersion
+from distinv.cli.problems import DONE
+from distinv.errors import DistinvError, InsufficientStock, QuantityExceeded, StaleVersion
 
 if TYPE_CHECKING:
     from distinv.model import Reservation
@@ -33,6 +29,14 @@ _STILL_WAITING = (
     "The backorder keeps waiting; `distinv watch --kind backorder_ready` reports when its goods "
     "are there."
 )
+_REVIEW = "Nothing was changed; `distinv reservations {reservation}` shows what is open."
+_ONLY_INCREASE = "Only the increase is counted; the reservation is unchanged."
+_ADVICE: dict[str, dict[type[DistinvError], str]] = {
+    "amend": {StaleVersion: _REVIEW, InsufficientStock: _ONLY_INCREASE},
+    "commit": {InsufficientStock: _STILL_WAITING},
+    "release": {QuantityExceeded: _REVIEW},
+    "fulfill": {QuantityExceeded: _REVIEW, InsufficientStock: _STILL_WAITING},
+}
 
 
 def add_to(commands: Commands) -> None:
@@ -43,7 +47,10 @@ def add_to(commands: Commands) -> None:
 
 def _add_orders(commands: Commands) -> None:
     reserve = add_command(
-        commands, "reserve", _reserve, "reserve units for a limited time (all lines or none)"
+        commands,
+        "reserve",
+        sends("reserve", _show),
+        "reserve units for a limited time (all lines or none)",
     )
     add_lines(reserve, "an item and the quantity to reserve")
     add_sourcing(reserve)
@@ -56,7 +63,10 @@ def _add_orders(commands: Commands) -> None:
     )
     add_metadata(reserve)
     backorder = add_command(
-        commands, "backorder", _backorder, "order units that need not be in stock yet"
+        commands,
+        "backorder",
+        sends("backorder", _show),
+        "order units that need not be in stock yet",
     )
     add_lines(backorder, "an item and the quantity to order")
     backorder.add_argument("--location", default="main", help="location of the stock")
@@ -72,12 +82,16 @@ def _add_orders(commands: Commands) -> None:
 
 def _add_changes(commands: Commands) -> None:
     amend, extend, _, release, fulfill = parsers = [
-        add_command(commands, name, run, text)
+        add_command(commands, name, run, text, advice=_ADVICE.get(name))
         for name, run, text in (
-            ("amend", _amend, "replace the open lines of a reservation"),
-            ("extend", _extend, "extend the deadline of a reservation"),
-            ("commit", _commit, "commit a reservation, so that it no longer expires"),
-            ("release", _release, "cancel all or part of a reservation"),
+            ("amend", sends("amend", _show), "replace the open lines of a reservation"),
+            ("extend", sends("extend", _show), "extend the deadline of a reservation"),
+            (
+                "commit",
+                sends("commit", _show),
+                "commit a reservation, so that it no longer expires",
+            ),
+            ("release", sends("release", _show), "cancel all or part of a reservation"),
             ("fulfill", _fulfill, "ship all or part of a reservation"),
         )
     ]
@@ -128,71 +142,6 @@ def _add_ttl(parser: argparse._ActionsContainer) -> None:
     )
 
 
-def _reserve(options: argparse.Namespace) -> int:
-    lines, more = lines_of(options), sourcing_of(options) | metadata_of(options)
-    reservation = with_client(
-        options,
-        lambda client: client.reserve(lines, ttl=options.ttl, commit=options.commit, **more),
-    )
-    return _show(options, reservation)
-
-
-def _backorder(options: argparse.Namespace) -> int:
-    lines = lines_of(options)
-    reservation = with_client(
-        options,
-        lambda client: client.backorder(
-            lines, location=options.location, at_most=options.at_most, **metadata_of(options)
-        ),
-    )
-    return _show(options, reservation)
-
-
-def _amend(options: argparse.Namespace) -> int:
-    lines = lines_of(options)
-    with (
-        advising(StaleVersion, _review(options)),
-        advising(InsufficientStock, "Only the increase is counted; the reservation is unchanged."),
-    ):
-        reservation = with_client(
-            options,
-            lambda client: client.amend(
-                options.reservation,
-                lines,
-                location=options.location,
-                if_version=options.if_version,
-                **metadata_of(options),
-            ),
-        )
-    return _show(options, reservation)
-
-
-def _extend(options: argparse.Namespace) -> int:
-    reservation = with_client(
-        options,
-        lambda client: client.extend(options.reservation, ttl=options.ttl, **metadata_of(options)),
-    )
-    return _show(options, reservation)
-
-
-def _commit(options: argparse.Namespace) -> int:
-    with advising(InsufficientStock, _STILL_WAITING):
-        reservation = with_client(
-            options, lambda client: client.commit(options.reservation, **metadata_of(options))
-        )
-    return _show(options, reservation)
-
-
-def _release(options: argparse.Namespace) -> int:
-    lines = lines_of(options) or None
-    with advising(QuantityExceeded, _review(options)):
-        reservation = with_client(
-            options,
-            lambda client: client.release(options.reservation, lines, **metadata_of(options)),
-        )
-    return _show(options, reservation)
-
-
 def _fulfill(options: argparse.Namespace) -> int:
     from attrs import evolve
 
@@ -200,11 +149,8 @@ def _fulfill(options: argparse.Namespace) -> int:
     from distinv.api.json_values import plain
 
     # Unlike `fulfill`, `execute` returns a receipt, which says what a count already contained.
-    call = calls.fulfill(options.reservation, lines_of(options) or None)
-    with advising(QuantityExceeded, _review(options)), advising(InsufficientStock, _STILL_WAITING):
-        receipt = with_client(
-            options, lambda client: client.execute([call], **metadata_of(options))
-        )
+    lines = [parse_line(text) for text in options.lines] or None
+    receipt = call(options, "execute", ops=[calls.fulfill(options.reservation, lines)])
     reservation = evolve(receipt.reservations[-1], replayed=receipt.replayed)
     if options.json:
         print_json(plain(reservation) | {"already_counted": receipt.already_counted})
@@ -214,33 +160,14 @@ def _fulfill(options: argparse.Namespace) -> int:
     return DONE
 
 
-def _review(options: argparse.Namespace) -> str:
-    return f"Nothing was changed; `distinv reservations {options.reservation}` shows what is open."
-
-
 def _reservations(options: argparse.Namespace) -> int:
     if options.reservation is not None:
-        reservation = with_client(
-            options,
-            lambda client: client.get_reservation(options.reservation, **read_options_of(options)),
-        )
-        return _show(options, reservation)
-    rows, seq = read_pages(
-        options,
-        lambda client, after, limit: client.list_reservations(
-            options.state,
-            sku=options.sku,
-            reference=options.reference,
-            newest_first=options.newest_first,
-            after=after,
-            limit=limit,
-            **read_options_of(options),
-        ),
-    )
+        return _show(options, call(options, "get_reservation"))
+    page = read_pages(options, "list_reservations")
     if options.json:
-        print_json({"reservations": rows, "as_of": seq})
+        print_json({"reservations": page.items, "as_of": page.as_of})
     else:
-        print_reservations(rows)
+        print_reservations(page.items)
     return DONE
 
 

@@ -11,8 +11,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from distinv.api.json_values import plain
+from distinv.cli.connection import with_client
 from distinv.cli.inventory.common import add_command
-from distinv.cli.options import Commands, background_tasks, row_count, with_client
+from distinv.cli.options import Commands, background_tasks, row_count
 from distinv.cli.output import RunningTable, print_json
 from distinv.cli.problems import DONE
 

@@ -5,17 +5,9 @@ from __future__ import annotations
 import argparse
 from functools import partial
 
-from distinv._util.times import (
-    format_time,
-)
-from distinv.cli.options import (
-    Commands,
-    add_client,
-    login_name,
-    reads_file,
-    utf8_path,
-    with_client,
-)
+from distinv._util.times import format_time
+from distinv.cli.connection import with_client
+from distinv.cli.options import Commands, add_client, login_name, reads_file, utf8_path
 from distinv.cli.output import show_lines
 from distinv.cli.progress import showing_progress
 from distinv.cli.times import seq_or_time

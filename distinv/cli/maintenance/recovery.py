@@ -8,18 +8,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from distinv._util.times import (
-    format_time,
-)
-from distinv.cli.options import (
-    Commands,
-    add_client,
-    add_json,
-    reads_file,
-    run_on,
-    utf8_path,
-    with_client,
-)
+from distinv._util.times import format_time
+from distinv.cli.connection import with_client
+from distinv.cli.options import Commands, add_client, add_json, reads_file, run_on, utf8_path
 from distinv.cli.output import say, show_lines
 from distinv.cli.progress import showing_progress
 from distinv.cli.times import seq_or_time

@@ -15,16 +15,10 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from distinv._util.hosts import format_address
+from distinv.cli.connection import with_client
 from distinv.cli.help import describe_default
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
-from distinv.cli.options import (
-    Commands,
-    add_client,
-    listen_address,
-    make_client,
-    require_extra,
-    with_client,
-)
+from distinv.cli.options import Commands, add_client, listen_address, make_client, require_extra
 from distinv.cli.output import say
 from distinv.cli.problems import DONE
 from distinv.cli.serving.background import output_in_background

@@ -10,9 +10,11 @@ records to the shared log. `--inject-bug` adds a bug, to prove that a campaign d
 from __future__ import annotations
 
 import random
+import runpy
 import sys
 from collections import deque
 from collections.abc import Sequence
+from contextlib import nullcontext
 
 from attrs import evolve
 
@@ -64,18 +66,17 @@ def _repeat_records() -> None:
     LogWorker._append = repeating  # type: ignore[method-assign]
 
 
-def _run(arguments: Sequence[str]) -> int:
-    from distinv.cli.main import main  # Avoid an import cycle with `distinv torture`.
-
+def _run(arguments: Sequence[str]) -> None:
+    """Patch the library, and continue as `python -m distinv` with the remaining arguments."""
     config.lan = fast_config  # The CLI gets its default configuration from `config.lan`.
     if arguments[0] == _TWICE:
         _repeat_records()
         arguments = arguments[1:]
-    if arguments[0] != _INJECT_BUG:
-        return main(arguments)
-    with INJECTED_BUGS[arguments[1]]():
-        return main(arguments[2:])
+    has_bug = arguments[0] == _INJECT_BUG
+    sys.argv[1:] = arguments[2:] if has_bug else arguments
+    with INJECTED_BUGS[arguments[1]]() if has_bug else nullcontext():
+        runpy.run_module("distinv", run_name="__main__")
 
 
 if __name__ == "__main__":
-    sys.exit(_run(sys.argv[1:]))
+    _run(sys.argv[1:])

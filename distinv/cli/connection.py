@@ -1,0 +1,122 @@
+"""Run a command's work with a connected client.
+
+If no server responds, the error lists the other clusters on the network, because the cause is often
+a mistyped cluster name.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar, cast
+
+from distinv.cli.options import background_tasks, config_of, make_client, run_on, secret_of
+from distinv.errors import NoServer, OutcomeUnknown
+
+if TYPE_CHECKING:
+    from distinv.cli.doctor.beacon_listener import BeaconListener
+    from distinv.client.client import InventoryClient
+    from distinv.partitions.client import PartitionedClient
+
+T = TypeVar("T")
+
+SOON_S = 1.0
+"""Delay before listening for other clusters. Most commands finish sooner and never listen."""
+LISTEN_S = 6.5
+"""Time to listen for beacons. Every server sends at least one in this time."""
+POLL_S = 0.05
+_NAMED_MAX = 5
+
+
+def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]) -> T:
+    """Connect to the cluster, run `work` with the client, and close the client."""
+    if getattr(options, "partitions", None) is not None:
+        # Commands that accept --partitions use only the methods that the ordinary client and the
+        # partitioned client have in common.
+        return with_partitions(options, lambda client: work(cast("InventoryClient", client)))
+    return run_on(options.backend, partial(_with_client, options, work))
+
+
+async def _with_client(
+    options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
+) -> T:
+    from distinv.api.backend import backend_of
+
+    client = make_client(options, secret_of(options))
+    try:
+        async with client:
+            return await with_cluster_hint(options, lambda: work(client))
+    finally:
+        if (driver := backend_of(client).driver) is not None:
+            options.left = driver.left
+
+
+def with_partitions(
+    options: argparse.Namespace, work: Callable[[PartitionedClient], Awaitable[T]]
+) -> T:
+    """Like `with_client`, but for an inventory that is partitioned across several clusters."""
+    from distinv.partitions.client import PartitionedClient
+
+    key = secret_of(options)
+    names = [f"{options.cluster}-{number}" for number in range(1, options.partitions + 1)]
+    if hasattr(options, "reason"):  # Only commands that write have this option; see `add_metadata`.
+        options.left = OutcomeUnknown(
+            "The command may have been fully or partly applied. If it has an idempotency key, "
+            "retry it; otherwise run `distinv resolve --all` and check the ledger.",
+            idempotency_key=options.idempotency_key,
+        )
+
+    async def main() -> T:
+        async with PartitionedClient([make_client(options, key, name) for name in names]) as client:
+            return await work(client)
+
+    return run_on(options.backend, main)
+
+
+async def with_cluster_hint(options: argparse.Namespace, work: Callable[[], Awaitable[T]]) -> T:
+    """Run `work`, and add the names of any other clusters found to a NoServer error."""
+    import anyio
+
+    if options.servers is not None:
+        return await work()
+    listeners: list[BeaconListener] = []
+    last = anyio.current_time() + SOON_S + LISTEN_S
+    async with background_tasks() as group:
+        group.start_soon(_listen_soon, options, listeners)
+        try:
+            return await work()
+        except NoServer as error:
+            while not _others(options.cluster, listeners) and anyio.current_time() < last:
+                if options.timeout is not None:
+                    break  # The user's timeout has already expired.
+                await anyio.sleep(POLL_S)
+            if listeners:
+                error.add_note(_advice(_others(options.cluster, listeners)))
+            raise
+
+
+async def _listen_soon(options: argparse.Namespace, listeners: list[BeaconListener]) -> None:
+    import anyio
+
+    await anyio.sleep(SOON_S)
+    from distinv.cli.doctor.beacon_listener import BeaconListener
+
+    config, key = config_of(options), secret_of(options)
+    listeners.append(BeaconListener(config, key, options.discovery, options.cluster))
+    # Stop listening eventually, because a watch can run for days.
+    with anyio.move_on_after(LISTEN_S):
+        await listeners[0].listen(insecure=options.insecure)
+
+
+def _others(cluster: str, listeners: list[BeaconListener]) -> list[str]:
+    names = {each.cluster for listener in listeners for each in listener.servers}
+    return sorted(names - {cluster})
+
+
+def _advice(others: list[str]) -> str:
+    if not others:
+        return "No other cluster was found either; run `distinv doctor` for details."
+    named = ", ".join(map(repr, others[:_NAMED_MAX]))
+    more = f" and {len(others) - _NAMED_MAX} more" if len(others) > _NAMED_MAX else ""
+    return f"Found other clusters: {named}{more}. Check the name given with --cluster."

@@ -1,0 +1,197 @@
+"""Commands that manage items, locations and reorder points."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import warnings
+from functools import partial
+from typing import TYPE_CHECKING
+
+from distinv.cli.connection import with_client
+from distinv.cli.inventory.common import add_command, add_limit, add_metadata, parse_line
+from distinv.cli.inventory.handlers import arguments_of, call, read_pages
+from distinv.cli.inventory.tables import show, show_page, show_receipt
+from distinv.cli.options import Commands, whole
+from distinv.cli.output import say
+from distinv.errors import InvalidRequest
+
+if TYPE_CHECKING:
+    from distinv.client.client import InventoryClient
+    from distinv.model import Location
+
+_ITEM_COLUMNS = ("sku", "name", "unit", "scale", "discontinued", "barcodes", "version")
+
+
+def add_items(commands: Commands) -> None:
+    items = add_command(
+        commands, "items", _items, "list, create, update, show, find or delete items"
+    )
+    items.add_argument(
+        "action",
+        nargs="?",
+        choices=("list", "put", "show", "find", "delete"),
+        default="list",
+        help="action to perform (`put` creates or updates an item, and `find` looks up a barcode)",
+    )
+    items.add_argument(
+        "sku", metavar="SKU", nargs="?", help="item to put, show or delete, or barcode to find"
+    )
+    items.add_argument(
+        "--prefix", default="", help="with list, only SKUs that start with this prefix"
+    )
+    add_limit(items)
+    items.add_argument("--name", help="with put, the name of the item")
+    items.add_argument(
+        "--unit", help="with put, the unit of measure, such as kg (default: `each` for a new item)"
+    )
+    items.add_argument(
+        "--scale",
+        type=whole,
+        help="with put, the decimal places of a quantity (default: 0 for a new item)",
+    )
+    barcodes = items.add_mutually_exclusive_group()
+    barcodes.add_argument(
+        "--barcode",
+        dest="barcodes",
+        metavar="CODE",
+        action="append",
+        help="with put, a barcode of the item; repeat the option to give all of them, because they "
+        "replace the existing ones (default: unchanged)",
+    )
+    barcodes.add_argument(
+        "--no-barcodes", action="store_true", help="with put, remove all barcodes of the item"
+    )
+    items.add_argument(
+        "--discontinued",
+        action=argparse.BooleanOptionalAction,
+        default=None,
+        help="with put, mark the item as discontinued, which blocks new deliveries (default: "
+        "unchanged)",
+    )
+    items.add_argument(
+        "--if-version", type=whole, help="with put or delete, require the item to have this version"
+    )
+    add_metadata(items)
+
+
+def add_locations(commands: Commands) -> None:
+    locations = add_command(
+        commands, "locations", _locations, "list, create, update or delete locations"
+    )
+    locations.add_argument(
+        "action",
+        nargs="?",
+        choices=("list", "put", "delete"),
+        default="list",
+        help="action to perform (`put` creates or updates a location)",
+    )
+    locations.add_argument("name", metavar="NAME", nargs="?", help="location to put or delete")
+    sellable = locations.add_mutually_exclusive_group()
+    for flag, text in (
+        (
+            "--sellable",
+            "with put, allow sales from the location (this is the default, but the flag "
+            "suppresses the warning about reopening a location)",
+        ),
+        ("--not-sellable", "with put, block sales from the location, such as a quarantine area"),
+        (
+            "--if-missing",
+            "with put, create the location only if it does not exist yet; the new location is "
+            "sellable",
+        ),
+    ):
+        sellable.add_argument(flag, action="store_true", help=text)
+    add_metadata(locations)
+
+
+def add_reorder_point(commands: Commands) -> None:
+    point = add_command(
+        commands, "reorder-point", _reorder_point, "set the reorder points of items"
+    )
+    point.add_argument(
+        "point",
+        nargs="+",
+        metavar="SKU=QUANTITY",
+        help="an item and its reorder point (the available quantity at which stock is low); use "
+        "SKU=none to remove the reorder point",
+    )
+    add_metadata(point)
+
+
+def _needed(value: str | None, what: str, options: argparse.Namespace) -> str:
+    if value is None:
+        raise InvalidRequest(f"{options.action} requires {what}")
+    return value
+
+
+def _items(options: argparse.Namespace) -> int:
+    if options.action != "put" and (options.barcodes or options.no_barcodes):
+        raise InvalidRequest(
+            "barcodes can be set only with put; to look one up, run `distinv items find CODE`"
+        )
+    if options.action == "find":
+        found = call(options, "find_items", code=_needed(options.sku, "a barcode", options))
+        return show(options, {"items": found}, _ITEM_COLUMNS, found)
+    if options.action == "list":
+        return show_page(options, read_pages(options, "list_items"), "items", _ITEM_COLUMNS)
+    _needed(options.sku, "a SKU", options)
+    if options.action == "delete":
+        return show_receipt(options, call(options, "delete_item"))
+    if options.no_barcodes:
+        options.barcodes = []
+    item = call(options, "get_item" if options.action == "show" else "put_item")
+    return show(options, item, _ITEM_COLUMNS, [item])
+
+
+def _locations(options: argparse.Namespace) -> int:
+    columns = ("name", "sellable", "version")
+    if options.action == "list":
+        rows = call(options, "list_locations")
+        return show(options, {"locations": rows}, columns, rows)
+    _needed(options.name, "a name", options)
+    if options.action == "delete":
+        return show_receipt(options, call(options, "delete_location"))
+    location = with_client(options, partial(_put_location, options))
+    return show(options, location, columns, [location])
+
+
+async def _put_location(options: argparse.Namespace, client: InventoryClient) -> Location:
+    from distinv.api.locations import LocationReopenedWarning
+
+    name, metadata = options.name, arguments_of(options, "execute")
+    if options.sellable or options.not_sellable or options.if_missing:
+        sellable = None if options.if_missing else options.sellable
+        return await client.put_location(name, sellable=sellable, **metadata)
+    with warnings.catch_warnings(
+        record=True, action="always", category=LocationReopenedWarning
+    ) as caught:
+        location = await client.put_location(name, **metadata)
+    if any(each.category is LocationReopenedWarning for each in caught):
+        say(
+            f"warning: location {name} was not sellable and is now sellable. Use --not-sellable "
+            "to close it again, or --if-missing to leave existing locations unchanged.",
+            to=sys.stderr,
+        )
+    return location
+
+
+def _reorder_point(options: argparse.Namespace) -> int:
+    from distinv.api import calls
+
+    ops = [
+        calls.set_thresholds(sku, reorder_point=point)
+        for sku, point in map(_parse_point, options.point)
+    ]
+    return show_receipt(options, call(options, "execute", ops=ops))
+
+
+def _parse_point(text: str) -> tuple[str, int | None]:
+    """Parse SKU=QUANTITY or SKU=none. Raises InvalidRequest."""
+    sku, equals, point = text.rpartition("=")
+    if equals and point == "none":
+        return sku, None
+    line = parse_line(text)
+    if line.location is not None:
+        raise InvalidRequest(f"a reorder point covers all locations; omit @{line.location}")
+    return line.sku, line.quantity

@@ -1,0 +1,80 @@
+"""Handlers that pass a command's options on to a method of the client.
+
+An option becomes the argument that has the name of its `dest`. The type checker cannot follow this,
+so tests/cli/test_handlers.py checks that every option reaches the client.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from distinv.cli.connection import with_client
+from distinv.cli.inventory.common import parse_line
+from distinv.cli.inventory.tables import show_page, show_receipt
+from distinv.errors import DistinvError
+
+if TYPE_CHECKING:
+    from distinv.client.client import InventoryClient
+    from distinv.model import Page
+
+Handler = Callable[[argparse.Namespace], int]
+
+_PAGE_ROWS = 1_000
+
+
+def sends(method: str, show: Callable[[argparse.Namespace, Any], int] = show_receipt) -> Handler:
+    """Return a handler that calls a method, and prints its result with `show`."""
+    return lambda options: show(options, call(options, method))
+
+
+def lists(method: str, key: str, columns: Sequence[str]) -> Handler:
+    """Return a handler that prints the rows of a paged method; see `show_page`."""
+    return lambda options: show_page(options, read_pages(options, method), key, columns)
+
+
+def arguments_of(options: argparse.Namespace, method: str) -> dict[str, Any]:
+    """Return the options that are parameters of a method. None selects the method's default."""
+    from inspect import signature
+
+    from distinv.frontend.async_methods import AsyncMethods
+
+    given = vars(options) | {"timeout": None}  # The client itself gets the timeout.
+    given["lines"] = [parse_line(text) for text in getattr(options, "lines", ())] or None
+    parameters = signature(getattr(AsyncMethods, method)).parameters
+    return {name: given[name] for name in parameters if given.get(name) is not None}
+
+
+def call(options: argparse.Namespace, method: str, **more: Any) -> Any:
+    """Connect, call a method with the options and `more` arguments, and return its result."""
+    arguments = arguments_of(options, method) | more
+    try:
+        return with_client(options, lambda client: getattr(client, method)(**arguments))
+    except DistinvError as error:
+        for kind, advice in options.advice.items():
+            if isinstance(error, kind):
+                error.add_note(advice.format_map(vars(options)))
+        raise
+
+
+def read_pages(options: argparse.Namespace, method: str) -> Page[Any]:
+    """Return the last page of a paged method, with all rows up to `--limit` (0 means all)."""
+    from attrs import evolve
+
+    arguments = arguments_of(options, method)
+    limit = arguments.pop("limit") or sys.maxsize
+
+    async def read(client: InventoryClient) -> Page[Any]:
+        rows: list[Any] = []
+        after = None
+        while True:
+            size = min(_PAGE_ROWS, limit - len(rows))
+            page: Page[Any] = await getattr(client, method)(after=after, limit=size, **arguments)
+            rows += page.items
+            after = page.next
+            if after is None or len(rows) >= limit:
+                return evolve(page, items=tuple(rows))
+
+    return with_client(options, read)

@@ -1,0 +1,122 @@
+"""The output of the inventory commands: rows, receipts and reservations."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from distinv._util.times import format_time
+from distinv.cli.output import print_json, print_table, say
+from distinv.cli.problems import DONE
+
+if TYPE_CHECKING:
+    from distinv.model import Page, Receipt, Reservation
+
+LEVEL_COLUMNS = (
+    "sku",
+    "location",
+    "on_hand",
+    "reserved",
+    "committed",
+    "waiting",
+    "available",
+    "version",
+)
+_RESERVATION_COLUMNS = (
+    "id",
+    "state",
+    "sku",
+    "location",
+    "quantity",
+    "fulfilled",
+    "open",
+    "expires_at",
+    "reference",
+    "actor",
+    "version",
+)
+_OPTIONAL_COLUMNS = frozenset({"waiting", "superseded", "barcodes", "occurred_at"})
+"""Columns that `show` prints only if a row has a value for them."""
+_OPEN_STATES = ("held", "committed", "waiting")
+
+
+def show(
+    options: argparse.Namespace,
+    value: object,
+    columns: Sequence[str],
+    rows: Sequence[object],
+    *,
+    title: str = "",
+) -> int:
+    """Print `value` as JSON with `--json`, and otherwise a table of `rows`."""
+    if options.json:
+        print_json(value)
+    else:
+        columns = [
+            name
+            for name in columns
+            if name not in _OPTIONAL_COLUMNS or any(getattr(row, name) for row in rows)
+        ]
+        cells = [[getattr(row, name) for name in columns] for row in rows]
+        print_table(columns, cells, title=title)
+    return DONE
+
+
+def show_page(
+    options: argparse.Namespace, page: Page[Any], key: str, columns: Sequence[str]
+) -> int:
+    """Print a page as a table, or as a JSON object that has the rows under `key`."""
+    return show(options, {key: page.items, "as_of": page.as_of}, columns, page.items)
+
+
+def show_receipt(options: argparse.Namespace, receipt: Receipt, *, may_undo: bool = False) -> int:
+    if options.json:
+        print_json(receipt)
+        return DONE
+    again = " (replayed: the idempotency key was already used)" if receipt.replayed else ""
+    position = f"seq {receipt.seq}" if receipt.seq else "applied in several partitions"
+    say(f"{position} at {format_time(receipt.at)}{again}")
+    if receipt.levels:
+        show(options, {}, LEVEL_COLUMNS, receipt.levels)
+    if receipt.reservations:
+        print_reservations(receipt.reservations)
+    print_unapplied(receipt, may_undo=may_undo)
+    return DONE
+
+
+def print_unapplied(receipt: Receipt, *, may_undo: bool = False) -> None:
+    """Explain the movements and the counted lines that did not change the stock."""
+    why = "happened before the last count, so on_hand is unchanged"
+    if may_undo:  # A reversed count can have such lines, and still change the stock.
+        why = "is offset, so that on_hand is the last valid count plus the later movements"
+    for line in receipt.already_counted:
+        say(f"already counted: {line.quantity:+} of {line.sku} at {line.location} {why}")
+    for each in receipt.superseded:
+        say(
+            f"superseded: the count of {each.counted} for {each.sku} was skipped, because its "
+            "stock has been counted or set since"
+        )
+
+
+def print_reservations(reservations: Sequence[Reservation]) -> None:
+    """Print a table with one row per reservation line.
+
+    Once any units have been shipped, the table also shows how many, and how many are still open.
+    """
+    rows = []
+    for each in reservations:
+        shipped = {(line.sku, line.location): line.quantity for line in each.fulfilled}
+        # A reservation that was fulfilled as a whole lists its units in both fields.
+        lines = () if each.state == "fulfilled" else each.lines
+        rest = {(line.sku, line.location): line.quantity for line in lines}
+        for key in rest | shipped:
+            done, left = shipped.get(key, 0), rest.get(key, 0)
+            units = done + left, done, left if each.state in _OPEN_STATES else 0
+            details = each.expires_at, each.reference, each.actor, each.version
+            rows.append((each.id, each.state, *key, *units, *details))
+    hidden = () if any(each.fulfilled for each in reservations) else ("fulfilled", "open")
+    shown = [at for at, name in enumerate(_RESERVATION_COLUMNS) if name not in hidden]
+    print_table(
+        [_RESERVATION_COLUMNS[at] for at in shown], [[row[at] for at in shown] for row in rows]
+    )
