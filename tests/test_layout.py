@@ -122,15 +122,13 @@ def test_only_io_layers_import_async_libraries() -> None:
 
 
 def test_simulator_imports_no_event_loop_clock_or_io() -> None:
-    running = ("__init__", "campaign", "story")  # These measure time and start processes.
-    world = [
-        module_of(path)
-        for path in FILES
-        if path.parent.name == "simulator" and path.stem not in running
-    ]
+    world = allowed(
+        {module for module in MODULES if module.startswith("distinv.testing.simulator.")},
+        "distinv.testing.simulator.commands.campaign",  # It measures time and starts processes.
+    )
     assert world
     outside = importers("anyio", "asyncio", "trio", "time", "socket", "threading", "os", "secrets")
-    assert {module for module in outside if under(module, *world)} == set()
+    assert outside & world == set()
 
 
 @pytest.mark.parametrize("world", ["time", "random", "socket", "threading", "os", "secrets"])

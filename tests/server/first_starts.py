@@ -14,7 +14,7 @@ from random import Random
 
 from distinv.api import calls
 from distinv.inventory.protocol.outcomes import Accepted, decode_outcome
-from distinv.testing.simulator.campaign import fresh_seeds
+from distinv.testing.simulator.commands.campaign import fresh_seeds
 from distinv.testing.virtual_hosts import Client, Server
 from distinv.testing.virtual_network import BROADCAST, Faults, VirtualNetwork
 

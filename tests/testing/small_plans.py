@@ -6,7 +6,7 @@ from typing import Any
 
 from attrs import evolve
 
-from distinv.testing.simulator.faults import Cut, Fault
+from distinv.testing.simulator.faults.kinds import Cut, Fault
 from distinv.testing.simulator.plan import Plan, draw_plan
 
 MS = 1_000

@@ -11,7 +11,7 @@ from small_plans import MS, calm_plan
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
-from distinv.testing.simulator.faults import Crash, Cut, Fault, Pause
+from distinv.testing.simulator.faults.kinds import Crash, Cut, Fault, Pause
 from distinv.testing.simulator.pictures import diagram
 from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
 from distinv.testing.simulator.pictures.recording import Recording

@@ -10,11 +10,11 @@ from attrs import evolve
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
-from distinv.testing.simulator import campaign, trace
+from distinv.testing.simulator.commands import campaign, trace
+from distinv.testing.simulator.commands.shrink import failure_class
 from distinv.testing.simulator.injected_bugs import CANARY, EXPOSED_BY, INJECTED_BUGS
 from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
 from distinv.testing.simulator.schedules import SCHEDULES
-from distinv.testing.simulator.shrink import failure_class
 from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
 
 LIGHT = ("clients=2", "callers=1", "think_us=200000")

@@ -6,8 +6,8 @@ import pytest
 from attrs import evolve, frozen
 
 from distinv.entry import EntryKind
-from distinv.testing.simulator.faults import Fault
-from distinv.testing.simulator.model import LogModel
+from distinv.testing.simulator.checks.model import LogModel
+from distinv.testing.simulator.faults.kinds import Fault
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.simulation import Simulation, simulate
 from distinv.wire.batch import LimitChange, decode_batch

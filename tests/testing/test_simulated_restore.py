@@ -8,8 +8,9 @@ from small_plans import MS, calm_plan
 from distinv.api import watching
 from distinv.client.history import HistoryCheck
 from distinv.inventory.apply import entries
-from distinv.testing.simulator import model, restore
-from distinv.testing.simulator.fault_generator import LATER_SEEDS
+from distinv.testing.simulator.checks import model
+from distinv.testing.simulator.faults import restore
+from distinv.testing.simulator.faults.generator import LATER_SEEDS
 from distinv.testing.simulator.simulation import Simulation, simulate
 from distinv.wire.batch import session_id
 

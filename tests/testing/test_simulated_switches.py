@@ -8,13 +8,13 @@ from small_plans import MS, calm_plan
 
 from distinv.election.ring import Ring
 from distinv.errors import InvalidRequest, NoLeader, OutcomeUnknown
-from distinv.testing.simulator.fault_generator import LATER_SEEDS
-from distinv.testing.simulator.faults import Crash, Switch
+from distinv.testing.simulator.checks.switches import Switches
+from distinv.testing.simulator.commands.shrink import Shrinker
+from distinv.testing.simulator.faults.generator import LATER_SEEDS
+from distinv.testing.simulator.faults.kinds import Crash, Switch
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.shrink import Shrinker
 from distinv.testing.simulator.simulation import Simulation, simulate
-from distinv.testing.simulator.switches import Switches
 from distinv.wire.batch import PluginSwitch
 
 CUSTOM = PluginSwitch("custom", "")

@@ -7,8 +7,8 @@ from distinv.config import Limits
 from distinv.inventory.protocol import commands
 from distinv.testing.reference.model import ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS
-from distinv.testing.simulator.checkers import History
-from distinv.testing.simulator.workload import SETUP, Workload
+from distinv.testing.simulator.checks.history import History
+from distinv.testing.simulator.cluster.workload import SETUP, Workload
 from distinv.testing.virtual_network import EPOCH_US
 
 

@@ -16,9 +16,10 @@ from small_plans import MS, SPLIT, calm_plan
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
-from distinv.testing.simulator import campaign, trace
-from distinv.testing.simulator.fault_generator import LATER_SEEDS
-from distinv.testing.simulator.faults import (
+from distinv.testing.simulator.commands import campaign, trace
+from distinv.testing.simulator.commands.shrink import Shrinker, failure_class
+from distinv.testing.simulator.faults.generator import LATER_SEEDS
+from distinv.testing.simulator.faults.kinds import (
     KINDS,
     Clog,
     Crash,
@@ -37,7 +38,6 @@ from distinv.testing.simulator.injected_bugs import (
     SHARED_LOG_BUGS,
 )
 from distinv.testing.simulator.plan import BOUNDS, LEFTOVERS, SETTINGS, Plan, draw_plan
-from distinv.testing.simulator.shrink import Shrinker, failure_class
 from distinv.testing.simulator.simulation import Outcome, simulate
 
 ROOT = Path(__file__).parents[2]

@@ -11,14 +11,14 @@ from attrs import evolve
 
 from distinv.client.open_calls import Completion
 from distinv.errors import NoQuorum, OutcomeUnknown, TimedOut
-from distinv.testing.simulator.fault_generator import MS
-from distinv.testing.simulator.faults import ChangeKey
+from distinv.testing.simulator.cluster.servers import SimServer
+from distinv.testing.simulator.cluster.shared_log import LogSimulation
+from distinv.testing.simulator.cluster.world import World
+from distinv.testing.simulator.faults.generator import MS
+from distinv.testing.simulator.faults.kinds import ChangeKey
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.scenario import Scenario, Schedule, Script
-from distinv.testing.simulator.servers import SimServer
-from distinv.testing.simulator.shared_log import LogSimulation
 from distinv.testing.simulator.simulation import EVENTS_MAX, Simulation, Spinning, simulate
-from distinv.testing.simulator.world import World
 
 CALM = {
     "born": True,

@@ -103,7 +103,7 @@ def run(options: argparse.Namespace) -> int:
         raise ConfigError("--record and --first require multiple seeds (--seeds A:B)")
     if options.window and not options.diagram:
         raise ConfigError("--window requires --diagram FILE.svg")
-    from distinv.testing.simulator import trace
+    from distinv.testing.simulator.commands import trace
     from distinv.testing.simulator.pictures.diagram import Window
 
     return trace.run_seed(
@@ -121,7 +121,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _run_many(options: argparse.Namespace, injected_bug: str | None) -> int:
-    from distinv.testing.simulator import campaign
+    from distinv.testing.simulator.commands import campaign
     from distinv.testing.simulator.schedules import SCHEDULES
 
     schedules = list(SCHEDULES) if options.schedule == "all" else [options.schedule]

@@ -10,7 +10,7 @@ import attrs
 from attrs import evolve, frozen
 
 from distinv.errors import ConfigError
-from distinv.testing.simulator.fault_generator import (
+from distinv.testing.simulator.faults.generator import (
     LATER_SEEDS,
     MS,
     draw_faults,
@@ -20,7 +20,15 @@ from distinv.testing.simulator.fault_generator import (
     draw_pace,
     draw_switches,
 )
-from distinv.testing.simulator.faults import DAMAGES, LEADER, Blank, ChangeVote, Damage, Fault, Rot
+from distinv.testing.simulator.faults.kinds import (
+    DAMAGES,
+    LEADER,
+    Blank,
+    ChangeVote,
+    Damage,
+    Fault,
+    Rot,
+)
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.wire.endpoint import PAYLOAD_BYTES_MIN
 from distinv.wire.frame import DATAGRAM_BYTES_MAX

@@ -16,17 +16,17 @@ from attrs import evolve, frozen
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.entry import NO_BALLOT, Ballot, NodeId
-from distinv.testing.simulator.checkers import SafetyViolation
-from distinv.testing.simulator.fault_generator import MS
+from distinv.testing.simulator.checks.history import SafetyViolation
+from distinv.testing.simulator.cluster.world import FOREVER_US
+from distinv.testing.simulator.faults.generator import MS
 from distinv.testing.simulator.plan import ELECTIONS, Plan, draw_plan
-from distinv.testing.simulator.world import FOREVER_US
 
 if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
     from distinv.server.clients.forwarding import Key
-    from distinv.testing.simulator.clients import SimClient
-    from distinv.testing.simulator.servers import SimServer
+    from distinv.testing.simulator.checks.switches import SwitchCall
+    from distinv.testing.simulator.cluster.clients import SimClient
+    from distinv.testing.simulator.cluster.servers import SimServer
     from distinv.testing.simulator.simulation import Simulation
-    from distinv.testing.simulator.switches import SwitchCall
 
 TIMEOUT_US = 10_000 * MS
 """Timeout for a script's conditions, in virtual time. `Plan.timeout_factor` scales it."""

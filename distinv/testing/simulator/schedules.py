@@ -10,15 +10,15 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from distinv._util.deprecation import deprecated_aliases
-from distinv.testing.simulator.fault_generator import MS, draw_switch
-from distinv.testing.simulator.faults import Trap
+from distinv.testing.simulator.cluster.world import FOREVER_US
+from distinv.testing.simulator.faults.generator import MS, draw_switch
+from distinv.testing.simulator.faults.kinds import Trap
 from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
-from distinv.testing.simulator.world import FOREVER_US
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 
 if TYPE_CHECKING:
-    from distinv.testing.simulator.servers import SimServer
+    from distinv.testing.simulator.cluster.servers import SimServer
 
 DAY_US = 24 * 3_600 * 1_000 * MS
 TEN_YEARS_US = 10 * 365 * DAY_US

@@ -35,18 +35,18 @@ from distinv.multicast.api import MulticastFactory
 from distinv.multicast.fanout import fanout
 from distinv.multicast.group import group
 from distinv.storage.api import Record
-from distinv.testing.simulator.checkers import SafetyViolation
-from distinv.testing.simulator.clients import SimClient
-from distinv.testing.simulator.fault_budget import FaultBudget
-from distinv.testing.simulator.fault_generator import LATER_SEEDS
-from distinv.testing.simulator.faults import LEADER, Fault, Trap
+from distinv.testing.simulator.checks.history import SafetyViolation
+from distinv.testing.simulator.cluster.clients import SimClient
+from distinv.testing.simulator.cluster.fault_budget import FaultBudget
+from distinv.testing.simulator.cluster.servers import SimServer
+from distinv.testing.simulator.cluster.world import FOREVER_US, Process, World
+from distinv.testing.simulator.faults.generator import LATER_SEEDS
+from distinv.testing.simulator.faults.kinds import LEADER, Fault, Trap
+from distinv.testing.simulator.faults.restore import Restore, lose_history
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
-from distinv.testing.simulator.restore import Restore, lose_history
 from distinv.testing.simulator.scenario import Overdue, Scenario, Schedule, SituationMissed
-from distinv.testing.simulator.servers import SimServer
-from distinv.testing.simulator.world import FOREVER_US, Process, World
 
 PROGRESS_US = 20_000_000
 """Virtual time allowed for all work to finish after fault injection stops.
@@ -633,7 +633,9 @@ def simulate(
         plan = draw_plan(seed, hostile=hostile) if schedule is None else schedule.draw(seed)
     kind = Simulation
     if plan.shared_log:
-        from distinv.testing.simulator.shared_log import LogSimulation  # Avoid an import cycle.
+        from distinv.testing.simulator.cluster.shared_log import (
+            LogSimulation,  # Avoid an import cycle.
+        )
 
         if schedule is not None or recording is not None:
             raise ConfigError("schedules and diagrams require the built-in log; remove shared_log")

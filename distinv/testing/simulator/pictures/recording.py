@@ -13,8 +13,8 @@ from attrs import define
 from distinv.entry import NodeId
 
 if TYPE_CHECKING:  # Avoid an import cycle with `world`.
-    from distinv.testing.simulator.servers import SimServer
-    from distinv.testing.simulator.world import World
+    from distinv.testing.simulator.cluster.servers import SimServer
+    from distinv.testing.simulator.cluster.world import World
 
 
 @define(eq=False)

@@ -14,8 +14,8 @@ from distinv.errors import DistinvError, WatchCompacted
 from distinv.model import Change
 from distinv.testing.reference.model import plain
 from distinv.testing.reference.operations import Row
-from distinv.testing.simulator.checkers import History, SafetyViolation
-from distinv.testing.simulator.model import HistoryPosition
+from distinv.testing.simulator.checks.history import History, SafetyViolation
+from distinv.testing.simulator.checks.model import HistoryPosition
 
 _SAVED_MAX = 10
 

@@ -34,15 +34,15 @@ from distinv.sharedlog.events import SignOff
 from distinv.sharedlog.memory import MemoryLog, MemoryLogService
 from distinv.sharedlog.relay import LogSettings
 from distinv.sharedlog.worker import LogWorker
-from distinv.testing.simulator import faults
-from distinv.testing.simulator.checkers import SafetyViolation
-from distinv.testing.simulator.clients import SimClient
-from distinv.testing.simulator.fault_budget import FaultBudget
-from distinv.testing.simulator.fault_generator import MS
-from distinv.testing.simulator.restore import Restore
-from distinv.testing.simulator.servers import SimServer
+from distinv.testing.simulator.checks.history import SafetyViolation
+from distinv.testing.simulator.cluster.clients import SimClient
+from distinv.testing.simulator.cluster.fault_budget import FaultBudget
+from distinv.testing.simulator.cluster.servers import SimServer
+from distinv.testing.simulator.cluster.world import FOREVER_US, World
+from distinv.testing.simulator.faults import kinds as faults
+from distinv.testing.simulator.faults.generator import MS
+from distinv.testing.simulator.faults.restore import Restore
 from distinv.testing.simulator.simulation import PROGRESS_US, Simulation
-from distinv.testing.simulator.world import FOREVER_US, World
 from distinv.testing.virtual_network import EPOCH_US
 
 _HOST = "log"

@@ -19,7 +19,7 @@ from attrs import define, frozen
 
 from distinv.config import Config, Timing
 from distinv.entry import NodeId
-from distinv.testing.simulator.checkers import History
+from distinv.testing.simulator.checks.history import History
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan
 from distinv.testing.virtual_network import BROADCAST, EventQueue

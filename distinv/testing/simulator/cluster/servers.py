@@ -32,12 +32,12 @@ from distinv.server.context import Context
 from distinv.server.engine import Engine, Start, Turn
 from distinv.server.peers.identity_check import IdentityCheck
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
-from distinv.testing.simulator.checkers import SafetyViolation
-from distinv.testing.simulator.disk import Disk
-from distinv.testing.simulator.faults import DAMAGES, Trap
-from distinv.testing.simulator.plugins import ServerPlugins
-from distinv.testing.simulator.switches import describe
-from distinv.testing.simulator.world import Process, World
+from distinv.testing.simulator.checks.history import SafetyViolation
+from distinv.testing.simulator.checks.switches import describe
+from distinv.testing.simulator.cluster.disk import Disk
+from distinv.testing.simulator.cluster.plugins import ServerPlugins
+from distinv.testing.simulator.cluster.world import Process, World
+from distinv.testing.simulator.faults.kinds import DAMAGES, Trap
 from distinv.testing.virtual_network import BROADCAST, EPOCH_US
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring, make_box

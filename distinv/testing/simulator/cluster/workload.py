@@ -11,7 +11,7 @@ from distinv.testing.reference.model import Operation
 from distinv.testing.reference.operations import COMMANDS, Draw
 from distinv.testing.reference.reversals import draw_exchange
 from distinv.testing.reference.state import matching
-from distinv.testing.simulator.checkers import History
+from distinv.testing.simulator.checks.history import History
 
 SKUS = ("apple", "Äpfel", "bolt")
 LOCATIONS = ("main", "shelf")

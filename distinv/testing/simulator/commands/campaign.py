@@ -18,7 +18,7 @@ import msgspec
 
 import distinv
 from distinv.errors import ConfigError
-from distinv.testing.simulator.faults import KINDS
+from distinv.testing.simulator.faults.kinds import KINDS
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.schedules import SCHEDULES

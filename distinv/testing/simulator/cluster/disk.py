@@ -10,7 +10,7 @@ from distinv.entry import Entry
 from distinv.errors import StorageError
 from distinv.storage.api import Record, Recovered
 from distinv.storage.memory import MemoryStorage
-from distinv.testing.simulator.world import World
+from distinv.testing.simulator.cluster.world import World
 
 
 class Disk:

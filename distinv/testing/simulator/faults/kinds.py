@@ -14,11 +14,11 @@ from attrs import frozen
 
 from distinv.entry import EntryKind
 from distinv.storage.api import BaseRecord, BootstrapRecord, EntryRecord, PromiseRecord, Record
-from distinv.testing.simulator.switches import describe
+from distinv.testing.simulator.checks.switches import describe
 from distinv.wire.batch import PluginSwitch, decode_batch
 
 if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
-    from distinv.testing.simulator.servers import SimServer
+    from distinv.testing.simulator.cluster.servers import SimServer
     from distinv.testing.simulator.simulation import Simulation
 
 LEADER = "leader"

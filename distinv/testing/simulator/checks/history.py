@@ -22,8 +22,8 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol import outcomes
 from distinv.testing.reference.model import Result, all_pages, plain
 from distinv.testing.reference.operations import QUERIES, Draw, LevelKey, Row
-from distinv.testing.simulator.model import HistoryPosition, LogModel
-from distinv.testing.simulator.switches import Switches
+from distinv.testing.simulator.checks.model import HistoryPosition, LogModel
+from distinv.testing.simulator.checks.switches import Switches
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 VOTERS_MAX = 5

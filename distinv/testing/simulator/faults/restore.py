@@ -13,8 +13,8 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
-from distinv.testing.simulator.clients import SimClient
-from distinv.testing.simulator.fault_generator import MS
+from distinv.testing.simulator.cluster.clients import SimClient
+from distinv.testing.simulator.faults.generator import MS
 
 if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
     from distinv.testing.simulator.simulation import Simulation

@@ -18,8 +18,8 @@ from distinv.entry import NodeId
 
 if TYPE_CHECKING:
     from distinv.config import Limits
+    from distinv.testing.simulator.cluster.servers import SimServer
     from distinv.testing.simulator.plan import Plan
-    from distinv.testing.simulator.servers import SimServer
 
 
 class FaultBudget:

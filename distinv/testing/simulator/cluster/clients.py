@@ -29,13 +29,11 @@ from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.outcomes import State
 from distinv.testing.reference.model import build
 from distinv.testing.reference.operations import LevelKey
-from distinv.testing.simulator.checkers import CommandCall, SafetyViolation
-from distinv.testing.simulator.fault_generator import LATER_SEEDS
-from distinv.testing.simulator.model import HistoryPosition
-from distinv.testing.simulator.plan import ELECTIONS, MULTICASTS
-from distinv.testing.simulator.switches import SwitchCall, describe
-from distinv.testing.simulator.watcher import SimWatch
-from distinv.testing.simulator.workload import (
+from distinv.testing.simulator.checks.history import CommandCall, SafetyViolation
+from distinv.testing.simulator.checks.model import HistoryPosition
+from distinv.testing.simulator.checks.switches import SwitchCall, describe
+from distinv.testing.simulator.checks.watcher import SimWatch
+from distinv.testing.simulator.cluster.workload import (
     FINAL_COMMAND,
     LOCATIONS,
     SETUP,
@@ -43,7 +41,9 @@ from distinv.testing.simulator.workload import (
     Workload,
     WorkloadCommand,
 )
-from distinv.testing.simulator.world import Process, World
+from distinv.testing.simulator.cluster.world import Process, World
+from distinv.testing.simulator.faults.generator import LATER_SEEDS
+from distinv.testing.simulator.plan import ELECTIONS, MULTICASTS
 from distinv.testing.virtual_network import BROADCAST
 from distinv.wire.batch import PluginSwitch
 from distinv.wire.endpoint import Endpoint

@@ -10,13 +10,17 @@ from functools import partial
 from pathlib import Path
 
 from distinv.errors import ConfigError
-from distinv.testing.simulator.campaign import check_bug_name, check_schedule, replay_command
+from distinv.testing.simulator.commands.campaign import (
+    check_bug_name,
+    check_schedule,
+    replay_command,
+)
+from distinv.testing.simulator.commands.shrink import Shrinker
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.schedules import SCHEDULES
-from distinv.testing.simulator.shrink import Shrinker
 from distinv.testing.simulator.simulation import Outcome, simulate
 
 

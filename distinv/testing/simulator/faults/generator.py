@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from random import Random
 
-from distinv.testing.simulator.faults import (
+from distinv.testing.simulator.faults.kinds import (
     LEADER,
     Ahead,
     Arrive,

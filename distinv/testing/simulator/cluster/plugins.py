@@ -23,11 +23,11 @@ from distinv.multicast.api import Deliver, MulticastAction, MulticastFactory, Un
 from distinv.multicast.fanout import Fanout, fanout
 from distinv.multicast.group import GroupMulticast, group
 from distinv.server.context import Settings
-from distinv.testing.simulator.checkers import SafetyViolation
+from distinv.testing.simulator.checks.history import SafetyViolation
 
 if TYPE_CHECKING:  # Avoid an import cycle with the servers.
     from distinv.server.engine import Engine
-    from distinv.testing.simulator.servers import SimServer
+    from distinv.testing.simulator.cluster.servers import SimServer
 
 
 class _CustomElection(Ring):

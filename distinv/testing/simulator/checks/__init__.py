@@ -1,0 +1,1 @@
+"""The safety checks, which compare a run with the reference model."""
