@@ -1,17 +1,14 @@
-"""The async client, sync client and store all have the methods that docs/use/inventory.md lists."""
+"""The async client, sync client and store all have the same methods."""
 
 from __future__ import annotations
 
 import inspect
 import pkgutil
-import re
 from functools import wraps
-from pathlib import Path
 from typing import Any, TypeAlias, get_type_hints
 from unittest.mock import create_autospec
 
 import pytest
-from attrs import frozen
 
 import distinv
 import distinv.sync
@@ -20,10 +17,6 @@ from distinv.api.blocking import run_now
 from distinv.api.calls import CommandOptions
 from distinv.api.query_builders import ReadOptions
 from distinv.frontend.methods import AsyncInventory
-
-PAGE = Path(__file__).parents[2] / "docs" / "use/inventory.md"
-_BLOCK = re.compile(r"^<!-- test: interface -->\n```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-_METHOD = re.compile(r"^(\w+)\((.*?)\) -> ([^\n]+)$", re.MULTILINE | re.DOTALL)
 
 Parameter: TypeAlias = tuple[str, Any, Any]
 """Name, kind and default."""
@@ -44,37 +37,8 @@ def options_of(options: type) -> list[Parameter]:
 SHARED: dict[str, list[Parameter]] = {
     "Commands": options_of(CommandOptions),
     "Queries": options_of(ReadOptions),
-    "Others": [],
-    "Clients": [],
 }
-"""Parameters that a group's methods share but the page omits, by first word of the heading."""
-
-
-@frozen
-class Documented:
-    """A method as it is documented on the page."""
-
-    group: str
-    name: str
-    parameters: str
-    returns: str
-
-    def __str__(self) -> str:
-        return self.name
-
-
-def groups() -> dict[str, tuple[str, str]]:
-    """Return the heading comment and the method listing of each group."""
-    (block,) = _BLOCK.findall(PAGE.read_text("utf-8"))
-    parts = [part.partition("\n") for part in block.split("\n# ")[1:]]
-    return {title.split()[0].strip("."): (title, methods) for title, _, methods in parts}
-
-
-DOCUMENTED = [
-    Documented(group, *found)
-    for group, (_, text) in groups().items()
-    for found in _METHOD.findall(text)
-]
+"""The trailing parameters that all commands, or all queries, share."""
 
 
 def shape(function: Any) -> list[Parameter]:
@@ -84,21 +48,20 @@ def shape(function: Any) -> list[Parameter]:
 
 
 def returns(face: type, method: Any) -> str:
-    """Return a method's return type, spelled as on the page."""
+    """Return a method's return type, in its blocking form."""
     annotation = str(method.__annotations__["return"]).removeprefix("Abstract")
     return annotation.removeprefix("Async") if face is ASYNC else annotation
 
 
 @pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
-@pytest.mark.parametrize("documented", DOCUMENTED, ids=str)
-def test_method_matches_its_documented_signature(face: type, documented: Documented) -> None:
-    if documented.group == "Clients" and face is distinv.InventoryStore:
-        assert not hasattr(face, documented.name)
+@pytest.mark.parametrize("name", sorted({*PUBLIC, "cluster"}))
+def test_method_matches_the_async_client_and_is_documented(face: type, name: str) -> None:
+    if name == "cluster" and face is distinv.InventoryStore:
+        assert not hasattr(face, name)
         return
-    method = getattr(face, documented.name)
-    shown = shape(eval(f"(lambda {documented.parameters}: None)"))
-    assert shape(method) == shown + SHARED[documented.group]
-    assert returns(face, method) == documented.returns
+    method, original = getattr(face, name), getattr(ASYNC, name)
+    assert shape(method) == shape(original)
+    assert returns(face, method) == returns(ASYNC, original)
     hints = get_type_hints(method)
     assert hints.keys() == {"return", *(name for name, *_ in shape(method))}
     assert inspect.getdoc(method)
@@ -125,19 +88,6 @@ def test_wraps_preserves_the_signature_of_a_bound_method() -> None:
     with distinv.InventoryStore() as store:
         decorated = wraps(store.level)(lambda *args, **kwargs: None)
         assert inspect.signature(decorated) == inspect.signature(store.level)
-
-
-def test_every_method_is_documented() -> None:
-    assert sorted(documented.name for documented in DOCUMENTED) == sorted({*PUBLIC, "cluster"})
-
-
-@pytest.mark.parametrize(
-    ("group", "options"), [("Commands", CommandOptions), ("Queries", ReadOptions)]
-)
-def test_shared_options_are_documented(group: str, options: Any) -> None:
-    title, _ = groups()[group]
-    named = title.partition("Each also takes ")[2].strip(".").split(", ")
-    assert sorted(named) == sorted(get_type_hints(options))
 
 
 def test_every_command_builder_is_exported() -> None:

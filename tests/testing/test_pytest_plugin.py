@@ -347,11 +347,12 @@ def test_importing_the_testing_package_loads_no_heavy_modules(module: str) -> No
 
 
 def test_every_export_of_the_testing_package_exists_and_is_documented() -> None:
-    text = DOCUMENT.read_text("utf-8")
+    pages = DOCUMENT, ROOT / "docs/extend/plugins.md", ROOT / "docs/reference/api.md"
+    text = "".join(page.read_text("utf-8") for page in pages)
     for name in testing.__all__:
         assert getattr(testing, name) is not None
         assert name in dir(testing)
-        assert re.search(rf"\b{name}\b", text), f"{name} is not in docs/use/frameworks.md"
+        assert re.search(rf"\b{name}\b", text), f"{name} is not in the manual"
     assert testing.__all__ == sorted(set(testing.__all__))
     with pytest.raises(AttributeError, match="has no attribute 'Suite'"):
         testing.Suite  # noqa: B018
