@@ -120,11 +120,12 @@ def test_return_type_of_hooks_is_documented() -> None:
 # --- the library ------------------------------------------------------------------------------
 
 
-def test_error_table_lists_every_error() -> None:
-    rows = table(DOCS / "use/inventory.md", ("Error", "Code", "Retryable", "Meaning"))
-    documented = {code(row["Error"]): (code(row["Code"]), row["Retryable"]) for row in rows}
+def test_api_reference_lists_every_error_with_its_code() -> None:
+    entry = r"### `(\w+)`\n\nSubclass of .*, with the code `(\w+)`\.( Retryable)?"
+    found = re.findall(entry, (DOCS / "reference/api.md").read_text("utf-8"))
+    documented = {name: (error_code, bool(retryable)) for name, error_code, retryable in found}
     in_source = {
-        name: (kind.code, "yes" if kind.retryable else "no")
+        name: (kind.code, kind.retryable)
         for name, kind in vars(errors).items()
         if isinstance(kind, type) and issubclass(kind, errors.DistinvError)
     }

@@ -1,4 +1,4 @@
-"""Conformance suites that plugin authors run against their plugins (docs/use/frameworks.md).
+"""Conformance suites that plugin authors run against their plugins (docs/extend/plugins.md).
 
 Each extension point has one suite, a pytest class. Call its `of` method to test a factory::
 
