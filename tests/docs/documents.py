@@ -19,11 +19,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from functools import cache
 from itertools import count, islice
 from pathlib import Path
 from typing import Any
 
 from attrs import frozen
+from reference.markdown import headings
 
 from distinv.election.api import ElectionFactory
 from distinv.testing.simulator.plan import draw_plan
@@ -100,9 +102,20 @@ def table(path: Path, heading: Sequence[str]) -> list[Mapping[str, str]]:
     return rows
 
 
-def links(path: Path) -> list[str]:
-    """Return the targets of a document's relative links, without their anchors."""
-    found = re.findall(r"\]\(([^)\s]+)\)", path.read_text("utf-8"))
+def links(path: Path) -> list[tuple[Path, str]]:
+    """Return the file and the anchor of each relative link. The anchor may be empty."""
+    prose = re.sub(r"```.*?```|`[^`]*`", "", path.read_text("utf-8"), flags=re.DOTALL)
     return [
-        target.partition("#")[0] for target in found if "://" not in target and target[0] != "#"
+        ((path.parent / target).resolve() if target else path, anchor)
+        for target, anchor in re.findall(r"\]\(([^)\s#]*)#?([^)\s]*)\)", prose)
+        if "://" not in target
     ]
+
+
+@cache
+def sections(path: Path) -> dict[str, str]:
+    """Return the text from each heading to the next one, by anchor."""
+    text = path.read_text("utf-8")
+    found = list(headings(text))
+    ends = [*(each.offset for each in found[1:]), len(text)]
+    return {each.anchor: text[each.offset : end] for each, end in zip(found, ends)}

@@ -1,4 +1,4 @@
-"""Tests of the README's two commands, its example and its links."""
+"""Tests of the README's two commands and its example."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
-from documents import PAGES, ROOT, blocks, links
+from documents import ROOT, blocks
 from readme import commands, quick_start
 
 from distinv import config
@@ -100,18 +100,3 @@ def test_readme_example_prints_the_documented_output(
     assert first == "3 94"
     assert second.startswith("(Shortage(")
     assert "requested=95, available=94" in second
-
-
-# --- links ------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize("page", [README, *PAGES], ids=lambda page: page.name)
-def test_link_targets_exist(page: Path) -> None:
-    for target in links(page):
-        assert (page.parent / target).exists(), target
-
-
-def test_readme_links_to_every_page() -> None:
-    named = [target for target in links(README) if target.startswith("docs/")]
-    missing = {page.name for page in PAGES} - {Path(target).name for target in named}
-    assert missing == {"index.md", "changelog.md"}
