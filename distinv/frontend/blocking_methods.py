@@ -2541,8 +2541,8 @@ class BlockingInventory:
                 the first line that the inventory rejects. With "skip", such lines are skipped.
             dry_run: Validate the file and report its effects, without applying it.
             progress: Function called periodically with the number of processed lines and the total.
-            columns: Mapping from the file's headings to distinv's column names (see "Files" in the
-                manual), or a list of column names for a file without headings.
+            columns: Mapping from the file's headings to distinv's column names (see "Columns" in
+                the manual), or a list of column names for a file without headings.
             create: For "items" and "set", whether to create missing items and locations. By default
                 they are created unless the name looks like a typo.
             in_units: Whether quantities are in the item's unit (25 means 25 kg) rather than in its
