@@ -13,8 +13,8 @@ from distinv.cli.main import main
 from distinv.errors import ConfigError
 from distinv.testing.simulator.faults.kinds import Crash, Cut, Fault, Pause
 from distinv.testing.simulator.pictures import diagram
-from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
-from distinv.testing.simulator.pictures.recording import Recording
+from distinv.testing.simulator.pictures.diagram import Picture, draw
+from distinv.testing.simulator.pictures.recording import Recording, Window
 from distinv.testing.simulator.plan import Plan
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate

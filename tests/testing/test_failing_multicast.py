@@ -6,7 +6,7 @@ from typing import Any
 
 from distinv.multicast.api import MulticastContext
 from distinv.multicast.group import GroupMulticast
-from distinv.testing.simulator.faults.generator import LATER_SEEDS
+from distinv.testing.simulator.cluster.settings import LATER_SEEDS
 from distinv.testing.simulator.simulation import simulate
 
 FAILS = 0.03

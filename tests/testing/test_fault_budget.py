@@ -6,17 +6,18 @@ from typing import Any
 
 from attrs import evolve
 
+from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.simulation import Simulation
 
 
-def bootstrapped(servers: int, **settings: Any) -> Simulation:
+def bootstrapped(servers: int, **settings: Any) -> SimCluster:
     """Return a bootstrapped cluster that has not run yet, with as many voters as possible."""
     calm = {"late": (), "born": True, "heal_all": False, "evict_us": 600_000_000, "faults": ()}
-    return Simulation(1, evolve(draw_plan(1), servers=servers, **{**calm, **settings}))
+    return Simulation(1, evolve(draw_plan(1), servers=servers, **{**calm, **settings})).cluster
 
 
-def rots(run: Simulation, number: int) -> bool:
+def rots(run: SimCluster, number: int) -> bool:
     """Corrupt a server's disk if the budget allows it, and return whether it did."""
     server = run.servers[number]
     may = run.budget.may_lose(server, rots=True)
@@ -25,7 +26,7 @@ def rots(run: Simulation, number: int) -> bool:
     return may
 
 
-def removed(run: Simulation, number: int) -> bool:
+def removed(run: SimCluster, number: int) -> bool:
     """Request a voter's removal if the budget allows it, and return whether it did."""
     server = run.servers[number]
     may = run.budget.may_remove(server)

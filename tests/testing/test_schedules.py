@@ -88,11 +88,11 @@ def test_unmet_condition_is_reported_as_a_setup_failure() -> None:
 
 def test_failed_assumptions_and_failed_checks_are_reported_differently() -> None:
     def insists(scenario: Scenario) -> Script:
-        yield scenario.wait_for_leader()
+        yield from scenario.wait_for_leader()
         scenario.assume(scenario.leader is None, "there is no leader")
 
     def demands(scenario: Scenario) -> Script:
-        yield scenario.wait_for_leader()
+        yield from scenario.wait_for_leader()
         scenario.check(scenario.leader is None, "there is no leader")
 
     assert (
@@ -116,7 +116,7 @@ def test_timeout_of_a_required_condition_is_reported_as_a_liveness_failure() -> 
 
 def test_servers_stay_down_unless_the_script_heals_them() -> None:
     def only_two(scenario: Scenario) -> Script:
-        yield scenario.wait_for_leader()
+        yield from scenario.wait_for_leader()
         yield Heal(tuple(scenario.servers[:2]))
         scenario.check(not scenario.servers[2].alive, "the third server is down")
 
@@ -131,12 +131,12 @@ def test_all_servers_recover_at_the_end_of_a_script_by_default() -> None:
 
     run = Simulation(1, SCHEDULES["unsynced-change"].draw(1), schedule=schedule_of(short))
     assert run.run().failure == ""
-    assert run.servers[1].alive, "all servers should heal"
+    assert run.cluster.servers[1].alive, "all servers should heal"
 
 
 def test_scenario_setup_fails_if_leadership_goes_to_a_crashed_server() -> None:
     def make_lead(scenario: Scenario) -> Script:
-        yield scenario.wait_for_leader()
+        yield from scenario.wait_for_leader()
         (other, *_) = [server for server in scenario.servers if server is not scenario.leader]
         other.crash()
         yield from scenario.make_lead(other)

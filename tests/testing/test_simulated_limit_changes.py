@@ -7,9 +7,10 @@ from attrs import evolve, frozen
 
 from distinv.entry import EntryKind
 from distinv.testing.simulator.checks.model import LogModel
+from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.faults.kinds import Fault
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.simulation import Simulation, simulate
+from distinv.testing.simulator.simulation import simulate
 from distinv.wire.batch import LimitChange, decode_batch
 from distinv.wire.messages import AdminRequest
 
@@ -18,7 +19,7 @@ from distinv.wire.messages import AdminRequest
 class RaiseLimit(Fault):
     """Every server is asked for another value. The state digests cover the result."""
 
-    def inject(self, run: Simulation) -> bool:
+    def inject(self, run: SimCluster) -> bool:
         for number, server in enumerate(run.servers):
             if server.alive and server.engine is not None:
                 values = json.dumps({"locations_max": 10_000 + self.at_us + number})

@@ -7,8 +7,8 @@ from small_plans import MS, calm_plan
 from distinv.errors import LogUnavailable
 from distinv.sharedlog import records, relay
 from distinv.sharedlog.api import ValueTooLarge
+from distinv.testing.simulator.cluster.settings import LATER_SEEDS
 from distinv.testing.simulator.cluster.shared_log import SimLog
-from distinv.testing.simulator.faults.generator import LATER_SEEDS
 from distinv.testing.simulator.faults.kinds import Blank, ChangeVote, Clog, HandOver, Revoke
 from distinv.testing.simulator.injected_bugs import SHARED_LOG_BUGS
 from distinv.testing.simulator.plan import draw_plan

@@ -7,8 +7,9 @@ from distinv.core.protocols import Protocols
 from distinv.inventory.protocol import commands
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import LeadershipView
+from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
+from distinv.testing.simulator.simulation import Outcome, simulate
 from distinv.wire.versions import NEWEST_PROTOCOL
 
 
@@ -42,7 +43,7 @@ def test_checker_allows_version_mismatch_for_a_future_protocol(
 def test_checker_fails_on_a_version_mismatch_if_the_protocol_is_enabled(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(Simulation, "_acquainted", lambda _: None)
+    monkeypatch.setattr(SimCluster, "_acquainted", lambda _: None)
 
     def acceptable(client_handler, client, message, claims):
         if not message.command or client_handler._check_command(message.command).protocol == 1:

@@ -9,8 +9,8 @@ from distinv.api import watching
 from distinv.client.history import HistoryCheck
 from distinv.inventory.apply import entries
 from distinv.testing.simulator.checks import model
+from distinv.testing.simulator.cluster.settings import LATER_SEEDS
 from distinv.testing.simulator.faults import restore
-from distinv.testing.simulator.faults.generator import LATER_SEEDS
 from distinv.testing.simulator.simulation import Simulation, simulate
 from distinv.wire.batch import session_id
 
@@ -42,7 +42,7 @@ def test_restore_run_detects_a_watch_that_skips_changes(monkeypatch):
 
 def test_server_that_a_fault_restarts_is_stopped_again_before_the_restore():
     """Otherwise it could send a response from the lost history, which arrives after the restore."""
-    run = Simulation(0, calm_plan(servers=1))
+    run = Simulation(0, calm_plan(servers=1)).cluster
     (server,) = run.servers
     run.world.after(MS, run.start, server)
     restore._stop_servers(run)

@@ -9,8 +9,8 @@ from small_plans import MS, calm_plan
 from distinv.election.ring import Ring
 from distinv.errors import InvalidRequest, NoLeader, OutcomeUnknown
 from distinv.testing.simulator.checks.switches import Switches
+from distinv.testing.simulator.cluster.settings import LATER_SEEDS
 from distinv.testing.simulator.commands.shrink import Shrinker
-from distinv.testing.simulator.faults.generator import LATER_SEEDS
 from distinv.testing.simulator.faults.kinds import Crash, Switch
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.plan import draw_plan
@@ -68,7 +68,7 @@ def test_shrinker_keeps_only_the_switch_that_fails() -> None:
 
 def test_connections_deliver_in_order_and_lose_data_only_by_breaking() -> None:
     run = Simulation(0, calm_plan(connected="clients", loss=0.3, duplicate=0.5, delay_us=3 * MS))
-    world, (client,), server = run.world, run.clients, run.servers[0]
+    world, (client,), server = run.world, run.cluster.clients, run.cluster.servers[0]
     arrived: list[int] = []
     server.deliver = lambda data, source: arrived.append(int(data))
     for number in range(200):
@@ -76,7 +76,7 @@ def test_connections_deliver_in_order_and_lose_data_only_by_breaking() -> None:
     world.run_until(5_000 * MS, lambda: False)
     assert arrived == sorted(set(arrived))
     assert 160 < len(arrived) < 200
-    assert not world.connects(server.address, run.servers[1].address)
+    assert not world.connects(server.address, run.cluster.servers[1].address)
 
 
 # --- the checks -----------------------------------------------------------------------------------

@@ -16,9 +16,9 @@ from small_plans import MS, SPLIT, calm_plan
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
+from distinv.testing.simulator.cluster.settings import LATER_SEEDS, LEFTOVERS
 from distinv.testing.simulator.commands import campaign, trace
 from distinv.testing.simulator.commands.shrink import Shrinker, failure_class
-from distinv.testing.simulator.faults.generator import LATER_SEEDS
 from distinv.testing.simulator.faults.kinds import (
     KINDS,
     Clog,
@@ -37,7 +37,7 @@ from distinv.testing.simulator.injected_bugs import (
     INJECTED_BUGS,
     SHARED_LOG_BUGS,
 )
-from distinv.testing.simulator.plan import BOUNDS, LEFTOVERS, SETTINGS, Plan, draw_plan
+from distinv.testing.simulator.plan import BOUNDS, SETTINGS, Plan, draw_plan
 from distinv.testing.simulator.simulation import Outcome, simulate
 
 ROOT = Path(__file__).parents[2]
@@ -116,8 +116,7 @@ def draw(monkeypatch: pytest.MonkeyPatch) -> Callable[[Plan], None]:
     """Return a function that makes the CLI commands use the same plan for every seed."""
 
     def use(plan: Plan) -> None:
-        for module in (campaign, trace):
-            monkeypatch.setattr(module, "draw_plan", lambda seed: plan)
+        monkeypatch.setattr(campaign, "draw_plan", lambda seed: plan)
 
     return use
 

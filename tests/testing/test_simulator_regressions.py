@@ -11,14 +11,15 @@ from attrs import evolve
 
 from distinv.client.open_calls import Completion
 from distinv.errors import NoQuorum, OutcomeUnknown, TimedOut
+from distinv.testing.simulator.cluster.cluster import SimCluster
 from distinv.testing.simulator.cluster.servers import SimServer
-from distinv.testing.simulator.cluster.shared_log import LogSimulation
-from distinv.testing.simulator.cluster.world import World
-from distinv.testing.simulator.faults.generator import MS
+from distinv.testing.simulator.cluster.settings import EVENTS_MAX, MS
+from distinv.testing.simulator.cluster.world import Spinning, World
 from distinv.testing.simulator.faults.kinds import ChangeKey
+from distinv.testing.simulator.faults.shared_log import lose_records
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.scenario import Scenario, Schedule, Script
-from distinv.testing.simulator.simulation import EVENTS_MAX, Simulation, Spinning, simulate
+from distinv.testing.simulator.simulation import Simulation, simulate
 
 CALM = {
     "born": True,
@@ -46,13 +47,13 @@ def calm_plan(servers: int, **settings: Any) -> Plan:
     return evolve(draw_plan(1), servers=servers, **{**CALM, **settings})
 
 
-def calm(servers: int, **settings: Any) -> Simulation:
+def calm(servers: int, **settings: Any) -> SimCluster:
     """Return a fault-free run that has not started yet. Its first servers are the voters."""
     plan = calm_plan(servers, **settings)
-    return (LogSimulation if plan.shared_log else Simulation)(0, plan)
+    return Simulation(0, plan).cluster
 
 
-def running(servers: int, **settings: Any) -> Simulation:
+def running(servers: int, **settings: Any) -> SimCluster:
     """Return a run in which every server has applied commands."""
     run = calm(servers, **settings)
     for process in [*run.servers, *run.clients]:
@@ -61,15 +62,15 @@ def running(servers: int, **settings: Any) -> Simulation:
     return run
 
 
-def wait(run: Simulation, condition: Callable[[], bool]) -> None:
+def wait(run: SimCluster, condition: Callable[[], bool]) -> None:
     assert run.world.run_until(run.world.now + 5_000 * MS, condition)
 
 
-def let_pass(run: Simulation, duration_us: int) -> None:
+def let_pass(run: SimCluster, duration_us: int) -> None:
     run.world.run_until(run.world.now + duration_us, lambda: False)
 
 
-def learner_of(run: Simulation) -> SimServer:
+def learner_of(run: SimCluster) -> SimServer:
     (learner,) = [each for each in run.servers if each.node_id not in run.budget.sets()[-1]]
     return learner
 
@@ -77,7 +78,7 @@ def learner_of(run: Simulation) -> SimServer:
 # --- server bugs ----------------------------------------------------------------------------------
 
 
-def with_unrecorded_snapshot(**settings: Any) -> tuple[Simulation, SimServer, Mock]:
+def with_unrecorded_snapshot(**settings: Any) -> tuple[SimCluster, SimServer, Mock]:
     """Return a run, a server whose disk stalled while fetching a snapshot, and a spy on its
     fetches.
 
@@ -161,9 +162,9 @@ def test_simulator_does_not_corrupt_a_learner_that_the_quorum_may_need() -> None
 def test_slow_disks_raise_the_event_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     quick, slow = calm(3), calm(3, sync_us=1_000 * MS)
     monkeypatch.setattr(World, "events", EVENTS_MAX + 1)
-    slow.check_spinning()
+    slow.world.check_spinning()
     with pytest.raises(Spinning):
-        quick.check_spinning()
+        quick.world.check_spinning()
 
 
 def test_slow_disks_extend_timeouts_fivefold() -> None:
@@ -222,11 +223,13 @@ def test_outdated_client_may_time_out_during_an_election() -> None:
     assert not client._is_excused(TimedOut())
 
 
-def test_simulated_log_rollback_loses_at_least_one_command() -> None:
+def test_simulated_log_rollback_loses_at_least_one_command(monkeypatch: pytest.MonkeyPatch) -> None:
     """A server that continues from a snapshot cannot detect the loss of an empty record."""
-    run = calm(2, shared_log=True, heal_all=True)
-    forget, seqs = run._forget, []
-    run._forget = lambda random: seqs.append(run.world.history.model.seq) or forget(random)
+    run, seqs = Simulation(0, calm_plan(2, shared_log=True, heal_all=True)), []
+    monkeypatch.setattr(
+        "distinv.testing.simulator.simulation.lose_records",
+        lambda cluster: seqs.append(run.world.history.model.seq) or lose_records(cluster),
+    )
     assert run.run().failure == ""
-    assert run.service.has_forgotten
+    assert run.cluster.service.has_forgotten
     assert run.world.history.model.seq > seqs[0]

@@ -104,7 +104,7 @@ def run(options: argparse.Namespace) -> int:
     if options.window and not options.diagram:
         raise ConfigError("--window requires --diagram FILE.svg")
     from distinv.testing.simulator.commands import trace
-    from distinv.testing.simulator.pictures.diagram import Window
+    from distinv.testing.simulator.pictures.recording import Window
 
     return trace.run_seed(
         options.seed,

@@ -41,6 +41,24 @@ from distinv.storage.memory import MemoryStorage
 from distinv.wire.messages import Promise
 
 Bug = Callable[[], AbstractContextManager[None]]
+CANARY = "minority-decides"
+INJECTED_BUGS: dict[str, Bug] = {}
+SHARED_LOG_BUGS: dict[str, Bug] = {}
+"""Bugs that have an effect only with `--set shared_log=True`."""
+EXPOSED_BY: dict[str, str] = {}
+"""The schedule that exposes each bug that random faults rarely trigger."""
+
+
+def _bug(name: str, *, exposed_by: str = "", shared_log: bool = False) -> Callable[[Bug], Bug]:
+    def register(bug: Bug) -> Bug:
+        INJECTED_BUGS[name] = bug
+        if shared_log:
+            SHARED_LOG_BUGS[name] = bug
+        if exposed_by:
+            EXPOSED_BY[name] = exposed_by
+        return bug
+
+    return register
 
 
 @contextmanager
@@ -53,16 +71,19 @@ def _replaced(owner: Any, name: str, replacement: Any) -> Iterator[None]:
         setattr(owner, name, original)
 
 
+@_bug(CANARY)
 def minority_decides() -> AbstractContextManager[None]:
     """One vote fewer than a majority counts as a quorum."""
     return _replaced(quorum, "majority", lambda count: max(1, count // 2))
 
 
+@_bug("commit-before-sync")
 def commit_before_sync() -> AbstractContextManager[None]:
     """Followers acknowledge entries before syncing them."""
     return _replaced(Follower, "_acknowledged", lambda follower: follower.verified)
 
 
+@_bug("truncate-matching")
 def truncate_matching() -> AbstractContextManager[None]:
     """A follower overwrites its log on every Append message, even if the existing entries match."""
 
@@ -75,6 +96,7 @@ def truncate_matching() -> AbstractContextManager[None]:
     return _replaced(Node, "adopt", adopt)
 
 
+@_bug("read-unconfirmed")
 def read_unconfirmed() -> AbstractContextManager[None]:
     """A leader serves reads without confirming that it is still the leader."""
 
@@ -84,6 +106,7 @@ def read_unconfirmed() -> AbstractContextManager[None]:
     return _replaced(Leader, "read", read)
 
 
+@_bug("promise-before-sync")
 def promise_before_sync() -> AbstractContextManager[None]:
     """A server sends its vote (a `Promise` message) before writing the vote to disk."""
     original = Node.hold
@@ -97,6 +120,7 @@ def promise_before_sync() -> AbstractContextManager[None]:
     return _replaced(Node, "hold", hold)
 
 
+@_bug("retry-applied-twice")
 @contextmanager
 def retry_applied_twice() -> Iterator[None]:
     """A retried command is appended and applied a second time."""
@@ -117,6 +141,25 @@ def retry_applied_twice() -> Iterator[None]:
         yield
 
 
+@_bug("expired-by-own-clock")
+def expired_by_own_clock() -> AbstractContextManager[None]:
+    """Each server expires reservations by its own clock instead of by the log's time."""
+    original = Engine.apply_more
+
+    def apply_more(engine: Engine, now: int, most: int = 1) -> int:
+        assert isinstance(engine.machine, StateMachine)
+        execution = engine.machine._execution
+        time_us = execution.time_us
+        if time_us:
+            execution.time_us = max(time_us, now + engine.node.clocks.own_offset_us)
+            execution.expire(lambda reservation: 0)
+            execution.time_us = time_us
+        return original(engine, now, most)
+
+    return _replaced(Engine, "apply_more", apply_more)
+
+
+@_bug("ballot-forgotten", exposed_by="promise-and-restart")
 def ballot_forgotten() -> AbstractContextManager[None]:
     """A restarted server remembers its entries but forgets its promise."""
     original = MemoryStorage.recover
@@ -129,6 +172,7 @@ def ballot_forgotten() -> AbstractContextManager[None]:
     return _replaced(MemoryStorage, "recover", recover)
 
 
+@_bug("old-set-forgotten", exposed_by="unsynced-change")
 def old_set_forgotten() -> AbstractContextManager[None]:
     """A voter change takes effect without a majority of the old voters."""
 
@@ -138,6 +182,7 @@ def old_set_forgotten() -> AbstractContextManager[None]:
     return _replaced(Membership, "_indexes_in_play", indexes)
 
 
+@_bug("dismissed-too-early", exposed_by="leavers-switched-off")
 def released_too_early() -> AbstractContextManager[None]:
     """A server that leaves the cluster stops too early, before the followers know that its removal
     is committed.
@@ -149,6 +194,7 @@ def released_too_early() -> AbstractContextManager[None]:
     return _replaced(Reconfiguration, "_is_known_committed", is_known)
 
 
+@_bug("learner-promises-nothing", exposed_by="promoted-unaware")
 @contextmanager
 def learner_promises_nothing() -> Iterator[None]:
     """A server ignores candidates if its own log says that it is not a voter."""
@@ -167,6 +213,7 @@ def learner_promises_nothing() -> Iterator[None]:
         yield
 
 
+@_bug("silent-keeps-its-seat", exposed_by="removed-while-one-is-down")
 def silent_keeps_its_seat() -> AbstractContextManager[None]:
     """The leader chooses which voters to keep by id alone, so it may keep servers that are down."""
 
@@ -176,11 +223,13 @@ def silent_keeps_its_seat() -> AbstractContextManager[None]:
     return _replaced(autopilot, "_by_priority", by_seat)
 
 
+@_bug("clock-believed", exposed_by="clock-ten-years-ahead")
 def clock_believed() -> AbstractContextManager[None]:
     """A leader timestamps entries with its own clock, even if the other clocks disagree."""
     return _replaced(Clocks, "trusted", lambda clocks, sets: True)
 
 
+@_bug("twin-believed-alone", exposed_by="copied-directory")
 def identity_check_ignored() -> AbstractContextManager[None]:
     """A starting server ignores the reply that says that its id is already in use."""
     return _replaced(
@@ -188,23 +237,7 @@ def identity_check_ignored() -> AbstractContextManager[None]:
     )
 
 
-def expired_by_own_clock() -> AbstractContextManager[None]:
-    """Each server expires reservations by its own clock instead of by the log's time."""
-    original = Engine.apply_more
-
-    def apply_more(engine: Engine, now: int, most: int = 1) -> int:
-        assert isinstance(engine.machine, StateMachine)
-        execution = engine.machine._execution
-        time_us = execution.time_us
-        if time_us:
-            execution.time_us = max(time_us, now + engine.node.clocks.own_offset_us)
-            execution.expire(lambda reservation: 0)
-            execution.time_us = time_us
-        return original(engine, now, most)
-
-    return _replaced(Engine, "apply_more", apply_more)
-
-
+@_bug("passed-on-and-denied", exposed_by="leader-hidden-from-clients")
 def forwarded_but_rejected() -> AbstractContextManager[None]:
     """A follower forwards a command to the leader, but reports it as not appended."""
     original = ClientHandler._try_forward
@@ -216,21 +249,25 @@ def forwarded_but_rejected() -> AbstractContextManager[None]:
     return _replaced(ClientHandler, "_try_forward", passes_on)
 
 
+@_bug("archived-but-visible")
 def archived_but_visible() -> AbstractContextManager[None]:
     """An archived reservation or stocktake can be used until its row has been removed."""
     return _replaced(Horizon, "covers", lambda horizon, row: False)
 
 
+@_bug("keys-never-expire")
 def keys_never_expire() -> AbstractContextManager[None]:
     """A server replays an idempotency key after it has expired."""
     return _replaced(KeyTable, "_is_due", lambda keys, time_us, now_us: False)
 
 
+@_bug("switch-unchecked")
 def switch_unchecked() -> AbstractContextManager[None]:
     """A leader appends a switch although a voter lacks the plugin."""
     return _replaced(SwitchRequests, "_problem", lambda *_: "")
 
 
+@_bug("switch-confirmed-early")
 def switch_confirmed_early() -> AbstractContextManager[None]:
     """A leader confirms a switch before the switch is committed."""
     original = SwitchRequests.on_request
@@ -242,6 +279,7 @@ def switch_confirmed_early() -> AbstractContextManager[None]:
     return _replaced(SwitchRequests, "on_request", on_request)
 
 
+@_bug("snapshot-keeps-plugins", exposed_by="switch-while-away")
 def snapshot_keeps_plugins() -> AbstractContextManager[None]:
     """A server keeps its plugins when it installs a snapshot that selects others."""
     original = Engine.installed
@@ -253,6 +291,7 @@ def snapshot_keeps_plugins() -> AbstractContextManager[None]:
     return _replaced(Engine, "installed", installed)
 
 
+@_bug("multicasts-confused")
 def multicasts_confused() -> AbstractContextManager[None]:
     """After a switch, the new multicast receives messages that were meant for the old one."""
     original = Multicaster.receive
@@ -263,9 +302,7 @@ def multicasts_confused() -> AbstractContextManager[None]:
     return _replaced(Multicaster, "receive", receive)
 
 
-CANARY = "minority-decides"
-
-
+@_bug("terms-ignored", shared_log=True)
 def terms_ignored() -> AbstractContextManager[None]:
     """On a shared log, servers apply a batch of commands without checking its term."""
     original = records.entry_of
@@ -276,6 +313,7 @@ def terms_ignored() -> AbstractContextManager[None]:
     return _replaced(records, "entry_of", entry_of)
 
 
+@_bug("read-without-barrier", shared_log=True)
 def read_without_barrier() -> AbstractContextManager[None]:
     """On a shared log, a server serves reads from its applied state without a read barrier."""
 
@@ -285,54 +323,7 @@ def read_without_barrier() -> AbstractContextManager[None]:
     return _replaced(relay, "_EVENTS", relay._EVENTS | {Read: on_read})
 
 
+@_bug("loss-unnoticed", shared_log=True)
 def loss_unnoticed() -> AbstractContextManager[None]:
     """A server keeps running on a shared log that has lost records."""
     return _replaced(relay.Relay, "_on_lost", lambda node, how: None)
-
-
-SHARED_LOG_BUGS: dict[str, Bug] = {
-    "terms-ignored": terms_ignored,
-    "read-without-barrier": read_without_barrier,
-    "loss-unnoticed": loss_unnoticed,
-}
-"""Bugs that have an effect only with `--set shared_log=True`."""
-
-INJECTED_BUGS: dict[str, Bug] = {
-    CANARY: minority_decides,
-    "commit-before-sync": commit_before_sync,
-    "truncate-matching": truncate_matching,
-    "read-unconfirmed": read_unconfirmed,
-    "promise-before-sync": promise_before_sync,
-    "retry-applied-twice": retry_applied_twice,
-    "expired-by-own-clock": expired_by_own_clock,
-    "ballot-forgotten": ballot_forgotten,
-    "old-set-forgotten": old_set_forgotten,
-    "dismissed-too-early": released_too_early,
-    "learner-promises-nothing": learner_promises_nothing,
-    "silent-keeps-its-seat": silent_keeps_its_seat,
-    "clock-believed": clock_believed,
-    "twin-believed-alone": identity_check_ignored,
-    "passed-on-and-denied": forwarded_but_rejected,
-    "archived-but-visible": archived_but_visible,
-    "keys-never-expire": keys_never_expire,
-    "switch-unchecked": switch_unchecked,
-    "switch-confirmed-early": switch_confirmed_early,
-    "snapshot-keeps-plugins": snapshot_keeps_plugins,
-    "multicasts-confused": multicasts_confused,
-    **SHARED_LOG_BUGS,
-}
-
-EXPOSED_BY = {
-    "ballot-forgotten": "promise-and-restart",
-    "old-set-forgotten": "unsynced-change",
-    "dismissed-too-early": "leavers-switched-off",
-    "learner-promises-nothing": "promoted-unaware",
-    "silent-keeps-its-seat": "removed-while-one-is-down",
-    "clock-believed": "clock-ten-years-ahead",
-    "twin-believed-alone": "copied-directory",
-    "passed-on-and-denied": "leader-hidden-from-clients",
-    "snapshot-keeps-plugins": "switch-while-away",
-}
-"""Maps a bug to the schedule that exposes it. Only bugs that random faults rarely trigger are
-listed.
-"""

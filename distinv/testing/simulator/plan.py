@@ -10,9 +10,19 @@ import attrs
 from attrs import evolve, frozen
 
 from distinv.errors import ConfigError
-from distinv.testing.simulator.faults.generator import (
+from distinv.testing.simulator.cluster.cluster import LEADER
+from distinv.testing.simulator.cluster.servers import DAMAGES
+from distinv.testing.simulator.cluster.settings import (
+    CONNECTED,
+    ELECTIONS,
     LATER_SEEDS,
+    LEFTOVERS,
     MS,
+    MULTICASTS,
+    SLOW_SYNC_US,
+    PlanSettings,
+)
+from distinv.testing.simulator.faults.generator import (
     draw_faults,
     draw_keys,
     draw_late,
@@ -20,148 +30,23 @@ from distinv.testing.simulator.faults.generator import (
     draw_pace,
     draw_switches,
 )
-from distinv.testing.simulator.faults.kinds import (
-    DAMAGES,
-    LEADER,
-    Blank,
-    ChangeVote,
-    Damage,
-    Fault,
-    Rot,
-)
+from distinv.testing.simulator.faults.kinds import Blank, ChangeVote, Damage, Fault, Rot
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.wire.endpoint import PAYLOAD_BYTES_MIN
 from distinv.wire.frame import DATAGRAM_BYTES_MAX
 
-ELECTIONS = ("bully", "ring")
-MULTICASTS = ("fanout", "group")
-CONNECTED = ("none", "clients", "all")
 SERVERS_MAX = 7
 EVENTS_FACTOR = 2
 """The event limit of the fault phase, as a multiple of the expected number of events."""
 
-SLOW_SYNC_US = 100 * MS
-"""Minimum sync time of a slow disk, such as an SD card or a rebuilding RAID array."""
 _SLOWER = 4
-
-LEFTOVERS = (
-    "down",
-    "flapping",
-    "asleep",
-    "dark",
-    "cut",
-    "deaf",
-    "mute",
-    "half",
-    "lossy",
-    "stalled",
-)
-"""The permanent faults that a server can get if it does not recover after the fault phase.
-
-See `Simulation._leave_broken`.
-"""
 
 
 @frozen
-class Plan:
-    """The cluster, clients, environment and faults of one run. Times are in microseconds."""
+class Plan(PlanSettings):
+    """The settings and faults of one run."""
 
-    servers: int
-    clients: int
-    election: str
-    sealed: bool
-    loss: float
-    duplicate: float
-    delay_us: int
-    """Mean of an exponential delay that is added to `latency_us` and reorders datagrams."""
-    latency_us: int
-    reaction_us: int
-    """Maximum delay between a datagram's arrival and the turn that handles it."""
-    sync_us: int
-    """Nominal sync time. Each sync takes between 0.5 and 3 times this long."""
-    born: bool
-    """Whether the cluster is already bootstrapped, with the first entry on the voters' disks."""
-    starts_us: int
-    """Maximum delay before each initial server starts."""
-    slow_disk: int
-    """Number of the server whose disk is 100 times slower, or -1 for none."""
-    cancel: float
-    """Fraction of calls that are cancelled early."""
-    skew_us: int
-    """Maximum offset of the servers' wall clocks from the true time."""
-    rate_ppm: int
-    """Maximum drift of the servers' and clients' clocks."""
-    payload_bytes: int
-    callers: int
-    """Number of concurrent calls per client."""
-    think_us: int
-    """Maximum time that a caller waits before its next call."""
-    tight: bool
-    """Whether to use very small limits, so that even a short run triggers chunking, evictions and
-    disk reads.
-    """
-    duration_us: int
-    """Duration of the fault phase, which is followed by the liveness phase."""
-    events: int
-    """Maximum number of events in the fault phase.
-
-    This stops runaway runs, such as those in which an election floods the network.
-    """
-    late: tuple[int, ...]
-    """Servers that start late, through an `Arrive` fault or in the liveness phase.
-
-    They do not take part in bootstrapping the cluster.
-    """
-    keep: int
-    """Number of recent entries that servers keep. A server further behind gets a snapshot."""
-    evict_us: int
-    """Time after which the leader replaces an unresponsive voter."""
-    heal_all: bool
-    """Whether all servers recover after the fault phase.
-
-    If false, only the smallest possible quorum recovers, and the other servers stay faulty.
-    """
-    quorum: tuple[int, ...]
-    """The order in which servers are picked for the quorum that recovers after the fault phase."""
-    leftovers: tuple[str, ...]
-    """A permanent fault from `LEFTOVERS` for each server.
-
-    The fault applies only to servers that do not recover after the fault phase.
-    """
-    faults: tuple[Fault, ...]
-    stream: int = 0
-    """Number of the random stream.
-
-    Shrinking varies it to get different delays, losses and workloads for the same plan.
-    """
-    multicast: str = MULTICASTS[0]
-    """Name of the multicast plugin that the servers start with. It is never chosen at random."""
-    shared_log: bool = False
-    """Whether commands are ordered by a log service instead of by a leader.
-
-    This setting is never chosen at random.
-    """
-    archiving: bool = False
-    """Whether idempotency keys expire during the run, and clients archive the history."""
-    switching: bool = False
-    """Whether clients may switch the plugins. If so, a last switch follows the fault phase."""
-    mixed: bool = False
-    """Whether most servers start with a random election and multicast of their own."""
-    lacks_plugins: int = -1
-    """Number of the server that has only the built-in plugins, or -1 for none."""
-    connected: str = CONNECTED[0]
-    """The processes that talk over connections, as with TCP: "none", "clients" or "all"."""
-    expected: int = 0
-    """The `expect` setting of all servers, or 0 for a value that leaves no surplus servers."""
-
-    @property
-    def timeout_factor(self) -> int:
-        """Factor by which timeouts are extended if the disks are slow.
-
-        Recovery takes many disk syncs: four for an election, and two for a client's first command.
-        Up to two servers may each need eight more syncs and another election to rejoin.
-        """
-        return 5 if self.sync_us >= SLOW_SYNC_US else 1
+    faults: tuple[Fault, ...] = ()
 
     @property
     def has_damage(self) -> bool:
@@ -182,17 +67,6 @@ class Plan:
             events=_SLOWER * self.events,
             faults=faults,
         )
-
-    def expect(self, number: int) -> int:
-        """Return how many servers this server must discover before it creates a cluster.
-
-        By default, an initial server waits for all initial servers. A late server is given a
-        threshold that it cannot reach, so it can only join the existing cluster.
-        """
-        if self.expected:
-            return min(self.expected, self.servers)
-        alone = self.born or not self.late or number in self.late
-        return self.servers if alone else self.servers - len(self.late)
 
     def describe(self) -> list[str]:
         """Return a readable description: one line of settings, then the numbered faults."""

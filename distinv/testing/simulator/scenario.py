@@ -9,24 +9,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from random import Random
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from attrs import evolve, frozen
 
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.entry import NO_BALLOT, Ballot, NodeId
+from distinv.server.clients.forwarding import Key
 from distinv.testing.simulator.checks.history import SafetyViolation
-from distinv.testing.simulator.cluster.world import FOREVER_US
-from distinv.testing.simulator.faults.generator import MS
-from distinv.testing.simulator.plan import ELECTIONS, Plan, draw_plan
-
-if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
-    from distinv.server.clients.forwarding import Key
-    from distinv.testing.simulator.checks.switches import SwitchCall
-    from distinv.testing.simulator.cluster.clients import SimClient
-    from distinv.testing.simulator.cluster.servers import SimServer
-    from distinv.testing.simulator.simulation import Simulation
+from distinv.testing.simulator.checks.switches import SwitchCall
+from distinv.testing.simulator.cluster.clients import SimClient
+from distinv.testing.simulator.cluster.cluster import SimCluster
+from distinv.testing.simulator.cluster.servers import SimServer
+from distinv.testing.simulator.cluster.settings import ELECTIONS, MS
+from distinv.testing.simulator.plan import Plan, draw_plan
 
 TIMEOUT_US = 10_000 * MS
 """Timeout for a script's conditions, in virtual time. `Plan.timeout_factor` scales it."""
@@ -117,12 +114,12 @@ class Schedule:
 class Scenario:
     """The interface through which a script observes and controls its run."""
 
-    def __init__(self, schedule: Schedule, run: Simulation) -> None:
-        self.run = run
-        self.world = run.world
-        self.servers = run.servers
-        self.clients = run.clients
-        self.random = Random(f"story {run.world.seed} {run.plan.stream}")
+    def __init__(self, schedule: Schedule, cluster: SimCluster) -> None:
+        self.cluster = cluster
+        self.world = cluster.world
+        self.servers = cluster.servers
+        self.clients = cluster.clients
+        self.random = Random(f"story {cluster.world.seed} {cluster.plan.stream}")
         self._script = schedule.script(self)
         self._awaited: Until | Heal | None = next(self._script, None)
         self.healing: tuple[SimServer, ...] | None = None
@@ -139,7 +136,7 @@ class Scenario:
         if self.healing is not None:
             self._awaited = next(self._script, None)
         while isinstance(awaited := self._awaited, Until):
-            times = 1 if awaited.may_time_out else self.run.plan.timeout_factor
+            times = 1 if awaited.may_time_out else self.cluster.plan.timeout_factor
             if not self.world.run_until(self.world.now + times * awaited.within_us, self._poll):
                 if not awaited.may_time_out:
                     is_liveness = awaited.is_required or self.world.healed
@@ -150,7 +147,7 @@ class Scenario:
             self.healing = awaited.servers
 
     def _poll(self) -> bool:
-        self.run.check_spinning()
+        self.world.check_spinning()
         if not isinstance(self._awaited, Until) or not self._awaited.holds():
             return False
         self._next()
@@ -175,12 +172,15 @@ class Scenario:
         """Wait for `us` microseconds, or until `unless` returns true."""
         return Until("time passes", unless, us, may_time_out=True)
 
-    def wait_for_leader(self) -> Until:
-        return self.until("there is a leader", lambda: self.leader is not None)
+    def wait_for_leader(self) -> Generator[Until, None, SimServer]:
+        """Wait until there is a leader, and return it."""
+        yield self.until("there is a leader", lambda: self.leader is not None)
+        assert self.leader is not None
+        return self.leader
 
     def wait_for_commands(self) -> Until:
         """Wait until all clients run, and the initial servers have applied some commands."""
-        initial = [each for each in self.servers if each.number not in self.run.plan.late]
+        initial = [each for each in self.servers if each.number not in self.cluster.plan.late]
         return self.until(
             "the servers have applied commands",
             lambda: (
@@ -201,9 +201,8 @@ class Scenario:
     def make_lead(self, server: SimServer) -> Script:
         """Transfer leadership repeatedly until `server` is the leader."""
         for _ in range(TRANSFERS_MAX):
-            yield self.wait_for_leader()
-            leader = self.leader
-            if leader is None or leader is server:
+            leader = yield from self.wait_for_leader()
+            if leader is server:
                 break
             self.log(f"{leader.name} is asked to transfer leadership to {server.name}")
             leader.transfer_leadership(server.node_id)
@@ -225,7 +224,7 @@ class Scenario:
         original = self.random.choice(self.servers)
         yield self.until("the server has applied some log entries", lambda: original.applied > 2)
         yield self.sleep(self.random.randrange(300 * MS))
-        return original, self.run.copy_of(original)
+        return original, self.cluster.copy_of(original)
 
     # --- observing ----------------------------------------------------------------------------
 
@@ -312,7 +311,7 @@ class Scenario:
 
     def silence(self, source: SimServer, target: SimServer) -> None:
         """Drop all datagrams from `source` to `target`, including those in flight."""
-        self.world.block(source.host, target.host, FOREVER_US)
+        self.world.block(source.host, target.host)
 
     def partition(self, side: list[SimServer]) -> None:
         """Partition these servers from the others. Clients can still reach every server."""
@@ -328,8 +327,8 @@ class Scenario:
         """Partition the server from all clients, but not from the other servers."""
         self.log(f"{server.name} is partitioned from the clients")
         for client in self.clients:
-            self.world.block(client.host, server.host, FOREVER_US)
-            self.world.block(server.host, client.host, FOREVER_US)
+            self.world.block(client.host, server.host)
+            self.world.block(server.host, client.host)
 
     def show_to_clients(self, server: SimServer) -> None:
         self.log(f"the clients can reach {server.name} again")

@@ -10,8 +10,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from distinv._util.deprecation import deprecated_aliases
+from distinv.testing.simulator.cluster.settings import MS
 from distinv.testing.simulator.cluster.world import FOREVER_US
-from distinv.testing.simulator.faults.generator import MS, draw_switch
+from distinv.testing.simulator.faults.generator import draw_switch
 from distinv.testing.simulator.faults.kinds import Trap
 from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
 from distinv.testing.virtual_network import EPOCH_US
@@ -49,7 +50,7 @@ def unsynced_change(stage: Scenario) -> Script:
     alone, *newcomers = stage.servers
     yield stage.until("the sole voter leads", lambda: alone.leads)
     for server in newcomers:
-        stage.run.start(server)
+        stage.cluster.start(server)
     yield stage.until(
         "the leader has appended the voter change to its log", lambda: stage.is_changing(alone)
     )
@@ -76,7 +77,7 @@ def unsynced_change(stage: Scenario) -> Script:
     yield stage.sleep(stage.random.randrange(300 * MS, 1_500 * MS))
     stage.partition([alone])
     alone.disk.stalled_until = 0
-    stage.run.start(alone)
+    stage.cluster.start(alone)
     yield stage.until("the original voter has become the leader again", lambda: alone.leads)
     yield stage.sleep(stage.random.randrange(500 * MS))
     stage.join()
@@ -99,9 +100,7 @@ def swap_and_election(stage: Scenario) -> Script:
 
     The other servers then elect a leader, which may not know about the change.
     """
-    yield stage.wait_for_leader()
-    leader = stage.leader
-    assert leader is not None
+    leader = yield from stage.wait_for_leader()
     yield stage.until("there are three voters", lambda: len(stage.voters(leader)) == 3)
     (newcomer,) = [each for each in stage.servers if each not in stage.voters(leader)]
     yield stage.until(
@@ -145,9 +144,7 @@ def leavers_switched_off(stage: Scenario) -> Script:
     One of the two surviving voters has missed the change. The cluster must still make progress
     without the removed servers.
     """
-    yield stage.wait_for_leader()
-    leader = stage.leader
-    assert leader is not None
+    leader = yield from stage.wait_for_leader()
     stage.assume(len(stage.voters(leader)) == 5, "there are five voters")
     leaver = stage.random.choice([each for each in stage.servers if each is not leader])
     yield stage.until("the server that will leave the cluster is running", lambda: leaver.engine)
@@ -156,8 +153,8 @@ def leavers_switched_off(stage: Scenario) -> Script:
         "the voter change is appended",
         lambda: any(each.leads and stage.is_changing(each) for each in stage.servers),
     )
+    assert stage.leader is not None
     leader = stage.leader
-    assert leader is not None
     change = stage.node(leader).voters_index
     staying = [each for each in stage.voters(leader) if each is not leader]
     stage.assume(
@@ -187,9 +184,7 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
     The removal shrinks the voter set to three. The server that is down must not remain a voter, or
     the crash could leave only one of the three voters running.
     """
-    yield stage.wait_for_leader()
-    leader = stage.leader
-    assert leader is not None
+    leader = yield from stage.wait_for_leader()
     stage.assume(len(stage.voters(leader)) == 5, "there are five voters")
     others = [each for each in stage.servers if each is not leader]
     # Crash the server with the lowest id, which would keep its vote if only ids counted.
@@ -207,12 +202,12 @@ def removed_while_one_is_down(stage: Scenario) -> Script:
         return leader is not None and len(stage.voter_ids(leader)) == 3 and stage.agrees(running, 3)
 
     while not three_vote():
-        yield stage.wait_for_leader()
+        yield from stage.wait_for_leader()
         if stage.leader not in (None, removed):
             stage.leader.change_vote(removed.node_id, votes=False)
         yield stage.sleep(stage.world.timing.admin_timeout_us, unless=three_vote)
+    assert stage.leader is not None
     leader = stage.leader
-    assert leader is not None
     dies = stage.random.choice([each for each in stage.voters(leader) if each in running])
     dies.crash()
     yield Heal(tuple([each for each in running if each is not dies]))
@@ -230,15 +225,15 @@ def promoted_unaware(stage: Scenario) -> Script:
     must therefore vote, although it believes that it is still a learner.
     """
     newcomers = stage.servers[3:]
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     for server in newcomers:
-        stage.run.start(server)
+        stage.cluster.start(server)
     yield stage.until(
         "the voter change is appended",
         lambda: any(each.leads and stage.is_changing(each) for each in stage.servers),
     )
+    assert stage.leader is not None
     leader = stage.leader
-    assert leader is not None
     change = stage.node(leader).voters_index
     stage.assume(len(stage.voters(leader)) == 5, "the new voter set has five members")
     others = [each for each in stage.servers if each not in (leader, *newcomers)]
@@ -272,9 +267,7 @@ def promise_and_restart(stage: Scenario) -> Script:
     server must reject the old leader's entries. Otherwise the two leaders could commit conflicting
     entries.
     """
-    yield stage.wait_for_leader()
-    old = stage.leader
-    assert old is not None
+    old = yield from stage.wait_for_leader()
     others = [each for each in stage.servers if each is not old]
     yield stage.until(
         "all servers follow the leader", lambda: all(each.applied > 2 for each in others)
@@ -301,7 +294,7 @@ def promise_and_restart(stage: Scenario) -> Script:
     for server in (old, promiser):
         stage.silence(new, server)
     promiser.engine_started = False
-    stage.run.start(promiser)
+    stage.cluster.start(promiser)
     yield stage.until("the follower has restarted", lambda: promiser.engine_started)
     old.resume()
     yield stage.sleep(stage.random.randrange(50 * MS, 400 * MS))
@@ -317,7 +310,7 @@ def copied_directory(stage: Scenario) -> Script:
     On every start, the duplicate must detect the conflict and stop before it uses the id. The
     original server keeps running and raises an alarm.
     """
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     original, copy = yield from stage.copy_one()
     copied = copy.disk.last_index
     stage.disable_loss(original, copy)
@@ -328,7 +321,7 @@ def copied_directory(stage: Scenario) -> Script:
         lambda: original.applied > copied,
     )
     for _ in range(stage.random.randrange(1, 4)):
-        stage.run.start(copy)
+        stage.cluster.start(copy)
         yield stage.until(
             "the duplicate server has finished its startup identity check",
             lambda: copy.engine_started or not copy.alive,
@@ -352,13 +345,13 @@ def moved_directory(stage: Scenario) -> Script:
     The move is legitimate, and the server continues on the new machine. The old machine now has an
     outdated directory, and must not rejoin the cluster.
     """
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     moved = stage.random.choice(stage.servers)
     yield stage.until("the server has applied some log entries", lambda: moved.applied > 2)
     moved.crash()
-    new = stage.run.copy_of(moved)
+    new = stage.cluster.copy_of(moved)
     stage.disable_loss(moved, new)
-    stage.run.start(new)
+    stage.cluster.start(new)
     yield stage.eventually(
         "the server on the new machine has joined the cluster", lambda: new.engine_started
     )
@@ -367,7 +360,7 @@ def moved_directory(stage: Scenario) -> Script:
         "the server has applied new entries on its new machine",
         lambda: new.applied > moved_to,
     )
-    stage.run.start(moved)
+    stage.cluster.start(moved)
     yield stage.eventually(
         "the server on the old machine has finished its startup identity check",
         lambda: moved.engine_started or not moved.alive,
@@ -396,7 +389,7 @@ def clock_ten_years_ahead(stage: Scenario) -> Script:
     wrong = stage.random.choice(stage.servers)
     wrong.skew_us += TEN_YEARS_US
     stage.log(f"the clock of {wrong.name} is ten years ahead")
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     yield stage.until(
         "every client has a session", lambda: all(each.session_id for each in stage.clients)
     )
@@ -410,7 +403,7 @@ def clock_ten_years_ahead(stage: Scenario) -> Script:
     )
     for client in stage.clients:  # Make the clients resend their commands with idempotency keys.
         client.crash()
-        stage.run.start_client(client)
+        stage.cluster.start_client(client)
     yield stage.sleep(stage.random.randrange(1_000 * MS))
     yield Heal(tuple(stage.servers))
     latest = EPOCH_US + stage.world.now + CLOCK_ERROR_MAX_US
@@ -434,7 +427,7 @@ def clocks_a_day_ahead(stage: Scenario) -> Script:
     """
     for server in stage.servers:
         server.skew_us += DAY_US
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     yield stage.until(
         "the log contains an entry with a timestamp", lambda: stage.world.history.time_us
     )
@@ -444,8 +437,8 @@ def clocks_a_day_ahead(stage: Scenario) -> Script:
     yield stage.sleep(stage.random.randrange(300 * MS))
     for server in stage.servers:
         server.crash()
-        stage.run.start(server)
-    yield stage.wait_for_leader()
+        stage.cluster.start(server)
+    yield from stage.wait_for_leader()
     for by_us in (2 * DAY_US, -2 * DAY_US):
         for server in stage.servers:
             server.skew_us += by_us
@@ -467,7 +460,7 @@ def copied_directory_unheard(stage: Scenario) -> Script:
     The duplicate cannot see that its id is in use, so it starts normally. It must stop as soon as
     it can reach the original server, even if the other servers already know the duplicate.
     """
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     original, copy = yield from stage.copy_one()
     stage.disable_loss(original, copy)  # A server that stops sends only one reply.
     for server in stage.servers:
@@ -500,7 +493,7 @@ def disk_put_back(stage: Scenario) -> Script:
     must therefore rejoin with a new id, which replaces its old id in the voter set. The scenario
     ends with a crash of the leader.
     """
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     server, copy = yield from stage.copy_one()
     yield from stage.make_lead(stage.random.choice([s for s in stage.servers if s is not server]))
     leader, old = stage.leader, server.node_id
@@ -519,7 +512,7 @@ def disk_put_back(stage: Scenario) -> Script:
     server.take_copy(copy)
     stage.join()
     yield stage.sleep(stage.random.randrange(300 * MS))
-    stage.run.start(server)
+    stage.cluster.start(server)
     yield stage.until("the follower has restarted", lambda: server.engine)
     stage.assume(
         leader.leads and stage.node(leader).promised == ballot, "the leader has not changed"
@@ -547,16 +540,14 @@ def leader_hidden_from_clients(stage: Scenario) -> Script:
 
     The original command may reach the leader long after the retry has completed.
     """
-    yield stage.wait_for_leader()
+    yield from stage.wait_for_leader()
     # Clients without a session will have to open one through a follower.
     with_sessions = stage.random.random() < 0.5
     yield stage.until(
         "the clients are ready",
         lambda: all(each.session_id if with_sessions else each.alive for each in stage.clients),
     )
-    yield stage.wait_for_leader()
-    leader = stage.leader
-    assert leader is not None
+    leader = yield from stage.wait_for_leader()
     ballot = stage.node(leader).promised
     others = [each for each in stage.servers if each is not leader]
     stage.hide_from_clients(leader)
@@ -577,7 +568,7 @@ def leader_hidden_from_clients(stage: Scenario) -> Script:
     )
     yield stage.sleep(200 * MS)
     client.crash()
-    stage.run.start_client(client)
+    stage.cluster.start_client(client)
     if stage.random.random() < 0.5:
         yield stage.wait_for_responses()
     stage.assume(
@@ -611,10 +602,10 @@ def switch_and_crash(stage: Scenario) -> Script:
     yield from stage.switch("ring", "group")
     client = stage.random.choice(stage.clients)
     how = stage.random.choice(("mid-turn", "mid-sync", "after-sync"))
-    Trap(0, "switch", how, FOREVER_US).inject(stage.run)
+    Trap(0, "switch", how, FOREVER_US).inject(stage.cluster)
     call = client.switch(*stage.random.choice((("custom", ""), ("", "custom"))))
     yield stage.eventually("the request for the switch has ended", lambda: call.ended)
-    stage.assume(not stage.run.traps, "a leader has appended the switch")
+    stage.assume(not stage.cluster.traps, "a leader has appended the switch")
     yield Heal(tuple(stage.servers))
 
 
@@ -637,13 +628,12 @@ def switch_while_away(stage: Scenario) -> Script:
     index, _ = stage.world.history.switches.committed[-1]
     while any(stage.node(each).log.base.index < index for each in voters):
         yield stage.wait_for_responses()
-    stage.run.start(newcomer)
+    stage.cluster.start(newcomer)
     yield stage.eventually("the new server has the switch", lambda: newcomer.applied >= index)
     goes = stage.random.choice(voters)
     while newcomer not in stage.voters(newcomer) or not stage.agrees(stage.servers, 3):
-        yield stage.wait_for_leader()
-        if stage.leader is not None:
-            stage.leader.change_vote(goes.node_id, votes=False)
+        leader = yield from stage.wait_for_leader()
+        leader.change_vote(goes.node_id, votes=False)
         yield stage.sleep(stage.world.timing.admin_timeout_us)
     yield from stage.make_lead(newcomer)
     yield stage.wait_for_responses()
@@ -668,12 +658,12 @@ def switch_during_upgrade(stage: Scenario) -> Script:
         call = yield from stage.switch("ring", "group")
         stage.check(call.error, f"no switch succeeds before {server.name} is upgraded")
         stage.check(not history.switches.committed, "the log contains no switch")
-        draw_switch(stage.random, 0, len(stage.clients)).inject(stage.run)
+        draw_switch(stage.random, 0, len(stage.clients)).inject(stage.cluster)
         yield stage.sleep(stage.random.randrange(5 * MS))
         server.crash()
         server.speaks = PROTOCOL_VERSIONS
         yield stage.sleep(stage.random.randrange(300 * MS))
-        stage.run.start(server)
+        stage.cluster.start(server)
         yield stage.wait_for_responses()
     yield stage.eventually(
         "the leader knows that all servers have been upgraded",
@@ -697,7 +687,7 @@ def surplus_servers(stage: Scenario) -> Script:
     """
     yield stage.sleep(stage.random.randrange(1_000 * MS))
     for server in stage.servers[4:]:
-        stage.run.start(server)
+        stage.cluster.start(server)
     yield stage.eventually("all servers have joined", lambda: all(s.applied for s in stage.servers))
     yield Heal(tuple(stage.servers))
 

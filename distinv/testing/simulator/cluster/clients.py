@@ -33,6 +33,7 @@ from distinv.testing.simulator.checks.history import CommandCall, SafetyViolatio
 from distinv.testing.simulator.checks.model import HistoryPosition
 from distinv.testing.simulator.checks.switches import SwitchCall, describe
 from distinv.testing.simulator.checks.watcher import SimWatch
+from distinv.testing.simulator.cluster.settings import ELECTIONS, LATER_SEEDS, MULTICASTS
 from distinv.testing.simulator.cluster.workload import (
     FINAL_COMMAND,
     LOCATIONS,
@@ -42,8 +43,6 @@ from distinv.testing.simulator.cluster.workload import (
     WorkloadCommand,
 )
 from distinv.testing.simulator.cluster.world import Process, World
-from distinv.testing.simulator.faults.generator import LATER_SEEDS
-from distinv.testing.simulator.plan import ELECTIONS, MULTICASTS
 from distinv.testing.virtual_network import BROADCAST
 from distinv.wire.batch import PluginSwitch
 from distinv.wire.endpoint import Endpoint
@@ -66,7 +65,6 @@ class SimClient(Process):
 
     def __init__(self, world: World, number: int) -> None:
         super().__init__(world, f"client-{number}", (f"10.0.1.{number + 1}", 6000))
-        self._incarnation = 0
         self._random = Random(f"work {number} {world.seed} {world.plan.stream}")
         self._calls: dict[int, CommandCall | _QueryCall | SwitchCall] = {}
         self._commands: dict[int, PendingCommand] = {}
@@ -109,11 +107,6 @@ class SimClient(Process):
         self.winding_up = False
         self.final_done = False
         self.problems: list[str] = []
-
-    @property
-    def now(self) -> int:
-        """The current time on this client's monotonic clock."""
-        return self.clock.read(self.world.now)
 
     def start(self) -> None:
         world = self.world
@@ -180,10 +173,10 @@ class SimClient(Process):
 
     def _call_later(self) -> None:
         think_us = self._random.randrange(self.world.plan.think_us)
-        self.world.after(think_us, self._work, self._incarnation)
+        self.after(think_us, self._work)
 
-    def _work(self, incarnation: int) -> None:
-        if incarnation != self._incarnation or self.session is None or self.winding_up:
+    def _work(self) -> None:
+        if self.winding_up:
             return
         if self._random.random() < 0.3:
             self._query()
@@ -244,7 +237,7 @@ class SimClient(Process):
         assert isinstance(command, PendingCommand)
         self._commands[number] = command
         if not timeout_us and self._random.random() < world.plan.cancel:
-            world.after(self._random.randrange(20_000), self._cancel, self._incarnation, number)
+            self.after(self._random.randrange(20_000), self._cancel, number)
         return number
 
     def _query(self) -> int:
@@ -305,8 +298,8 @@ class SimClient(Process):
             patience_us=timing.watch_long_poll_us if watch.answered else 0,
         )
 
-    def _cancel(self, incarnation: int, call: int) -> None:
-        if incarnation == self._incarnation and self.session is not None and call in self._calls:
+    def _cancel(self, call: int) -> None:
+        if self.session is not None and call in self._calls:
             del self._calls[call]
             self.session.detach(call)
             self._call_later()
@@ -373,7 +366,7 @@ class SimClient(Process):
             world.send(self.address, target, data)
         for address in session.probes():
             if world.refuses_connection(address):
-                world.after(400, self._refused, self._incarnation, address)
+                self.after(400, self._refused, address)
         if self.predates_restore and session._router._problems.other_history is not None:
             self._mismatched_at = now
         for completion in session.take_completions():
@@ -381,8 +374,8 @@ class SimClient(Process):
         self._due = session.deadline()
         self.wake(self.clock.when(self._due) + 20 + int(self._random.random() * 180))
 
-    def _refused(self, incarnation: int, address: tuple[str, int]) -> None:
-        if incarnation == self._incarnation and self.session is not None:
+    def _refused(self, address: tuple[str, int]) -> None:
+        if self.session is not None:
             self.session.on_connection_refused(address, self.now)
             self.wake(self.world.now)
 
@@ -409,23 +402,7 @@ class SimClient(Process):
         else:
             self._call_later()
         if completion.error is not None:
-            if isinstance(completion.error, HistoryMismatch) and not self.predates_restore:
-                raise SafetyViolation(
-                    f"{self.who} raised HistoryMismatch, but no backup was restored: "
-                    f"{completion.error}"
-                )
-            if isinstance(completion.error, PermissionDenied) and self.denied:
-                self._restart_with_new_credential()
-            elif isinstance(completion.error, VersionMismatch) and isinstance(call, CommandCall):
-                self.world.history.on_version_mismatch(call, str(completion.error))
-            elif isinstance(completion.error, StoreDamaged) and self.world.plan.has_damage:
-                pass  # The damaged server hears from no intact one.
-            elif not isinstance(completion.error, (Unavailable, OutcomeUnknown)):
-                raise SafetyViolation(f"{self.who}: {completion.error!r}")
-            self.world.note(self.who, f"{type(completion.error).__name__}: {completion.error}")
-            not_applied = Unavailable | PermissionDenied | VersionMismatch | StoreDamaged
-            if isinstance(completion.error, not_applied) and command is not None:
-                self.world.history.on_unavailable(command.stream.session, command.number)
+            self._on_error(call, command, completion.error)
             return
         assert isinstance(completion.value, bytes)
         if isinstance(call, CommandCall):
@@ -436,6 +413,27 @@ class SimClient(Process):
             self.world.note(self.who, f"gets the response to {label}", text=False)
         elif not self._met_damage(completion.value):
             self._on_answer(call, completion.value)
+
+    def _on_error(
+        self, call: CommandCall | _QueryCall, command: PendingCommand | None, error: Exception
+    ) -> None:
+        """Check that the error is justified, and record what it promises about the command."""
+        if isinstance(error, HistoryMismatch) and not self.predates_restore:
+            raise SafetyViolation(
+                f"{self.who} raised HistoryMismatch, but no backup was restored: {error}"
+            )
+        if isinstance(error, PermissionDenied) and self.denied:
+            self._restart_with_new_credential()
+        elif isinstance(error, VersionMismatch) and isinstance(call, CommandCall):
+            self.world.history.on_version_mismatch(call, str(error))
+        elif isinstance(error, StoreDamaged) and self.world.plan.has_damage:
+            pass  # The damaged server hears from no intact one.
+        elif not isinstance(error, (Unavailable, OutcomeUnknown)):
+            raise SafetyViolation(f"{self.who}: {error!r}")
+        self.world.note(self.who, f"{type(error).__name__}: {error}")
+        not_applied = Unavailable | PermissionDenied | VersionMismatch | StoreDamaged
+        if isinstance(error, not_applied) and command is not None:
+            self.world.history.on_unavailable(command.stream.session, command.number)
 
     def _on_switched(self, call: SwitchCall, completion: Completion) -> None:
         error = completion.error
@@ -474,14 +472,12 @@ class SimClient(Process):
         return self.predates_restore and expected
 
     def _restart_with_new_credential(self) -> None:
-        """Schedule a restart with a new credential."""
-        if self.session is not None and not self.winding_up:
-            self.world.after(0, self._replace, self._incarnation)
+        def restart() -> None:
+            if not self.winding_up:
+                self.crash()
+                self.start()
 
-    def _replace(self, incarnation: int) -> None:
-        if incarnation == self._incarnation and self.alive and not self.winding_up:
-            self.crash()
-            self.start()
+        self.after(0, restart)
 
     def _has_expired(self, command: PendingCommand | None) -> bool:
         """Return whether the command's session has expired.

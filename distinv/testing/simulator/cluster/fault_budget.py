@@ -9,32 +9,23 @@ A corrupted disk counts as lost, because its server can keep running but can nev
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from distinv.config import Limits
 from distinv.core.bootstrap import odd_voters
 from distinv.core.leader import Leader
 from distinv.core.quorum import majority
 from distinv.entry import NodeId
-
-if TYPE_CHECKING:
-    from distinv.config import Limits
-    from distinv.testing.simulator.cluster.servers import SimServer
-    from distinv.testing.simulator.plan import Plan
+from distinv.testing.simulator.cluster.servers import SimServer
+from distinv.testing.simulator.cluster.settings import PlanSettings
 
 
 class FaultBudget:
     """Tracks a run's voters and their disks, and decides which further faults are allowed."""
 
-    def __init__(
-        self, plan: Plan, servers: Sequence[SimServer], limits: Limits, *, evicts: bool
-    ) -> None:
+    def __init__(self, plan: PlanSettings, servers: Sequence[SimServer], limits: Limits) -> None:
         self._plan = plan
         self._servers = servers
         self._limits = limits
-        self._evicts = evicts
-        """Whether the run lasts long enough for a leader to replace or evict unresponsive
-        voters.
-        """
         self._lost: list[NodeId] = []
         """Ids of servers whose disks were lost."""
         self._removed: list[NodeId] = []
@@ -117,7 +108,7 @@ class FaultBudget:
         for voters in self.sets():
             stay = [voter for voter in voters if voter not in removed]
             count = odd_voters(max(1, len(stay)), self._limits.voters_max)
-            if self._evicts:
+            if self._plan.evicts:
                 count = min(count, self._limits.voters_min)
             elsewhere = eligible - set(voters)  # These look healthy and may still be promoted.
             # Removals happen one at a time, so the first new set may still contain servers whose
@@ -186,7 +177,7 @@ class FaultBudget:
         most = odd_voters(len(self._servers) + len(lost_ids), self._limits.voters_max)
         fewest = min([self._left_after_removals(voters) for voters in sets], default=0)
         broken = most - majority(most)
-        if self._plan.heal_all or self._evicts or not fewest or broken >= majority(fewest):
+        if self._plan.heal_all or self._plan.evicts or not fewest or broken >= majority(fewest):
             return intact  # A cluster that is not bootstrapped yet also ends up here.
 
         def needed(voters: tuple[NodeId, ...]) -> int:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from random import Random
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn, Protocol
 
 from distinv.election.api import ElectionFactory
 from distinv.election.bully import Bully
@@ -23,11 +23,16 @@ from distinv.multicast.api import Deliver, MulticastAction, MulticastFactory, Un
 from distinv.multicast.fanout import Fanout, fanout
 from distinv.multicast.group import GroupMulticast, group
 from distinv.server.context import Settings
+from distinv.server.engine import Engine
 from distinv.testing.simulator.checks.history import SafetyViolation
+from distinv.testing.simulator.cluster.world import World
 
-if TYPE_CHECKING:  # Avoid an import cycle with the servers.
-    from distinv.server.engine import Engine
-    from distinv.testing.simulator.cluster.servers import SimServer
+
+class _Server(Protocol):
+    world: World
+    name: str
+    number: int
+    engine: Engine | None
 
 
 class _CustomElection(Ring):
@@ -37,7 +42,7 @@ class _CustomElection(Ring):
 class _CustomMulticast(Fanout):
     """A multicast that fails the run if it receives a message of another strategy or switch."""
 
-    def __init__(self, server: SimServer) -> None:
+    def __init__(self, server: _Server) -> None:
         self._server = server
         self.foreign = False
 
@@ -67,7 +72,7 @@ class ServerPlugins:
     """The plugins that are installed on one server, and the ones that it is started with."""
 
     def __init__(
-        self, server: SimServer, election: ElectionFactory, multicast: MulticastFactory
+        self, server: _Server, election: ElectionFactory, multicast: MulticastFactory
     ) -> None:
         self._server = server
         world, plan = server.world, server.world.plan

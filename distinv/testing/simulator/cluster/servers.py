@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple, TypeAlias
 
 from distinv.core.events import ServerState
 from distinv.core.leader import Leader
@@ -37,7 +37,6 @@ from distinv.testing.simulator.checks.switches import describe
 from distinv.testing.simulator.cluster.disk import Disk
 from distinv.testing.simulator.cluster.plugins import ServerPlugins
 from distinv.testing.simulator.cluster.world import Process, World
-from distinv.testing.simulator.faults.kinds import DAMAGES, Trap
 from distinv.testing.virtual_network import BROADCAST, EPOCH_US
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring, make_box
@@ -48,6 +47,27 @@ from distinv.wire.versions import PROTOCOL_VERSIONS, Since
 APPLY_PER_TURN = 8
 STALL_GRACE_US = 150_000
 """Grace period for a leader to notice a stalled disk, which it checks at every heartbeat."""
+
+
+DAMAGES = {
+    "level": "UPDATE levels SET on_hand = on_hand + 64",
+    "missing-level": "DELETE FROM levels WHERE sku = (SELECT min(sku) FROM levels)",
+    "history": (
+        "WITH oldest AS (SELECT min(seq) FROM ledger) "
+        "UPDATE ledger SET time_us = time_us + 1 WHERE seq IN oldest"
+    ),
+    "block": "UPDATE ledger_blocks SET body = zeroblob(length(body))",
+}
+
+
+class CrashPoint(NamedTuple):
+    """The crash that a write triggers. See the fault `Trap`."""
+
+    how: str
+    down_us: int
+
+
+WriteTrap: TypeAlias = "Callable[[SimServer, Sequence[Record]], CrashPoint | None]"
 
 
 class WatchedMachine(StateMachine):
@@ -104,17 +124,15 @@ class SimServer(Process):
         number: int,
         election: ElectionFactory,
         multicast: MulticastFactory,
-        trigger: Callable[[SimServer, Sequence[Record]], Trap | None],
+        traps: list[WriteTrap],
     ) -> None:
         super().__init__(world, f"server-{number}", (f"10.0.0.{number + 1}", 4747))
         self.number = number
         self._plugins = ServerPlugins(self, election, multicast)
         self.speaks = PROTOCOL_VERSIONS
         """The oldest and newest protocol versions that the server announces when it starts."""
-        self._trigger = trigger
-        """Callback that is called for each write. It returns the `Trap` fault that the write
-        triggers, if any.
-        """
+        self._traps = traps
+        """The cluster's pending traps, which all servers share."""
         plan = world.plan
         self.skew_us = self.random.randrange(-plan.skew_us, plan.skew_us + 1)
         slow = 100 if plan.slow_disk == number else 1
@@ -128,7 +146,6 @@ class SimServer(Process):
         """The log of the most recent engine."""
         self.node_id = NodeId(0)
         self.boot = 0
-        self._incarnation = 0
         self._persisted = 0
         self._due = 0
         """The time at which the engine last asked to be woken."""
@@ -155,14 +172,13 @@ class SimServer(Process):
         self.engine: Engine | None = None
 
     @property
-    def now(self) -> int:
-        """The current time on this server's monotonic clock."""
-        return self.clock.read(self.world.now)
-
-    @property
     def wall_offset_us(self) -> int:
         """Offset of the server's wall clock from its monotonic clock."""
         return EPOCH_US + self.skew_us - self.clock.base_us
+
+    def jump_clock(self, by_us: int) -> None:
+        self.skew_us += by_us
+        self.world.note(self.name, f"sees its clock jump by {by_us / 1_000_000:+.1f} s")
 
     # --- lifecycle ----------------------------------------------------------------------------
 
@@ -324,7 +340,7 @@ class SimServer(Process):
     def new_machine(self, number: int, name: str) -> SimServer:
         """Create another machine with the same settings."""
         plugins = self._plugins
-        other = SimServer(self.world, number, plugins.election, plugins.multicast, self._trigger)
+        other = SimServer(self.world, number, plugins.election, plugins.multicast, self._traps)
         other.name, other.name_bytes = name, name.encode()
         return other
 
@@ -396,9 +412,9 @@ class SimServer(Process):
             return self._watch(WatchedMachine(":memory:", self.world.config.limits))
         return self._open_copy(store.read(0, store.head.size_bytes), store.head)
 
-    def _install(self, incarnation: int, head: SnapshotHead) -> None:
+    def _install(self, head: SnapshotHead) -> None:
         engine, snapshots = self.engine, self._snapshots
-        if incarnation != self._incarnation or engine is None:
+        if engine is None:
             return
         self._installing = False
         try:
@@ -565,7 +581,7 @@ class SimServer(Process):
         trap = None
         if turn.write is not None:
             self.disk.write(turn.write.write_id, turn.write.records)
-            trap = self._trigger(self, turn.write.records)
+            trap = self._spring_trap(turn.write.records)
         if trap is not None and trap.how == "mid-turn":
             datagrams = datagrams[: self.random.randrange(len(datagrams) + 1)]
         for target, data in datagrams:
@@ -583,19 +599,27 @@ class SimServer(Process):
                 job.fail()
             else:
                 lasts = self.random.randrange(10, 2_000)
-                world.after(lasts, self._finish, self._incarnation, job, result)
+                self.after(lasts, self._finish, job, result)
         if turn.snapshot is not None and not self._installing:
             self._installing = True
             lasts = self.random.randrange(10, 5_000)
-            world.after(lasts, self._install, self._incarnation, turn.snapshot)
+            self.after(lasts, self._install, turn.snapshot)
         for peer, address in turn.probes:
             if world.refuses_connection(address):
-                world.after(400, self._refused, self._incarnation, peer)
+                self.after(400, self._refused, peer)
 
-    def _finish(self, incarnation: int, job: BackgroundJob, result: Any) -> None:
-        if incarnation == self._incarnation and self.engine is not None:
-            job.finish(result, self.now)
-            self.wake(self.world.now)
+    def _finish(self, job: BackgroundJob, result: Any) -> None:
+        job.finish(result, self.now)
+        self.wake(self.world.now)
+
+    def _spring_trap(self, records: Sequence[Record]) -> CrashPoint | None:
+        """Use up the first trap that this write triggers, if any."""
+        if not self.world.healed:
+            for trap in self._traps:
+                if crash := trap(self, records):
+                    self._traps.remove(trap)
+                    return crash
+        return None
 
     def _crash_in_trap(self, incarnation: int, down_us: int) -> None:
         """Crash because a `Trap` fault was triggered, and restart after `down_us`.
@@ -610,8 +634,8 @@ class SimServer(Process):
         if not self.alive and not self.world.healed:
             self.start()
 
-    def _refused(self, incarnation: int, peer: NodeId) -> None:
-        if incarnation == self._incarnation and self.engine is not None:
+    def _refused(self, peer: NodeId) -> None:
+        if self.engine is not None:
             self.engine.refused(peer, self.now)
             self.wake(self.world.now)
 

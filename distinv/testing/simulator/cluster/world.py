@@ -14,14 +14,14 @@ from collections.abc import Callable
 from heapq import heappop
 from math import log
 from random import Random
+from typing import Protocol
 
 from attrs import define, frozen
 
-from distinv.config import Config, Timing
+from distinv.config import Timing
 from distinv.entry import NodeId
 from distinv.testing.simulator.checks.history import History
-from distinv.testing.simulator.pictures.recording import Recording
-from distinv.testing.simulator.plan import Plan
+from distinv.testing.simulator.cluster.settings import EVENTS_MAX, PlanSettings
 from distinv.testing.virtual_network import BROADCAST, EventQueue
 from distinv.transport.api import Address
 from distinv.wire.keyring import seal_for
@@ -35,6 +35,19 @@ RECONNECT_US = 50_000
 """Maximum time until a broken connection is established again."""
 
 _PPM = 1_000_000
+
+
+class Spinning(Exception):
+    """The run exceeded its event limit without finishing, which indicates a livelock."""
+
+
+class Observer(Protocol):
+    """The callbacks through which a `Recording` follows a run."""
+
+    def sent(self, at_us: int, source: str, target: str, data: bytes) -> None: ...
+    def arrived(self, at_us: int, target: str, data: bytes) -> None: ...
+    def add_line(self, at_us: int, who: str, text: str) -> None: ...
+    def observe(self) -> None: ...
 
 
 @frozen
@@ -78,6 +91,8 @@ class Process(ABC):
         rate = world.plan.rate_ppm
         self.clock = Clock(self.random.randrange(1 << 40), self.random.randint(-rate, rate))
         self.alive = False
+        self._incarnation = 0
+        """Number of times that the process has started."""
         self.paused_until = 0
         self.inbox: list[tuple[bytes, Address]] = []
         self._turn_at = FOREVER_US
@@ -90,6 +105,21 @@ class Process(ABC):
         This call was scheduled first, and stayed in the event queue when an earlier call became
         necessary.
         """
+
+    @property
+    def now(self) -> int:
+        """The current time on this process's monotonic clock."""
+        return self.clock.read(self.world.now)
+
+    def after(self, delay_us: int, call: Callable[..., None], *arguments: object) -> None:
+        """Schedule a call that is dropped if this process crashes first."""
+        incarnation = self._incarnation
+
+        def run() -> None:
+            if self.alive and self._incarnation == incarnation:
+                call(*arguments)
+
+        self.world.after(delay_us, run)
 
     def deliver(self, data: bytes, source: Address) -> None:
         if self.alive:
@@ -144,11 +174,11 @@ class Process(ABC):
 
 
 class World(EventQueue):
-    def __init__(self, seed: int, plan: Plan, config: Config, *, trace: bool) -> None:
+    def __init__(self, seed: int, plan: PlanSettings, *, trace: bool) -> None:
         super().__init__()
         self.seed = seed
         self.plan = plan
-        self.config = config
+        self.config = config = plan.make_config()
         self.random = Random(f"world {seed} {plan.stream}")
         self.history = History(
             config.limits, shared_log=plan.shared_log, lacks_plugins=plan.lacks_plugins
@@ -171,7 +201,7 @@ class World(EventQueue):
         self._network = Random(f"network {seed} {plan.stream}")
         self._digest = hashlib.blake2b(digest_size=8)
         self.lines: list[str] | None = [] if trace else None
-        self.recording: Recording | None = None
+        self.recording: Observer | None = None
         self.key = self.first_key = self.random.randbytes(32)
         """The cluster key that a client is given when it starts, if the run is encrypted."""
         self.keys = [self.key]
@@ -232,6 +262,11 @@ class World(EventQueue):
         self.now = max(self.now, time)
         return done()
 
+    def check_spinning(self) -> None:
+        most = EVENTS_MAX * self.plan.timeout_factor
+        if self.events > most:
+            raise Spinning(f"livelock: more than {most} events")
+
     # --- network ------------------------------------------------------------------------------
 
     def add(self, process: Process) -> None:
@@ -250,7 +285,7 @@ class World(EventQueue):
         self._given += 1
         return (f"10.0.0.{200 + self._given}", SERVER_PORT)
 
-    def block(self, source: str, target: str, until: int) -> None:
+    def block(self, source: str, target: str, until: int = FOREVER_US) -> None:
         """Drop all datagrams from host `source` to host `target` until the given time."""
         pair = (source, target)
         self._blocked[pair] = max(self._blocked.get(pair, 0), until)

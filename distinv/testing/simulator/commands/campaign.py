@@ -8,7 +8,7 @@ import json as json_module
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import nullcontext
 from functools import partial
@@ -20,9 +20,10 @@ import distinv
 from distinv.errors import ConfigError
 from distinv.testing.simulator.faults.kinds import KINDS
 from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
-from distinv.testing.simulator.plan import draw_plan
+from distinv.testing.simulator.pictures.recording import Recording
+from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.schedules import SCHEDULES
-from distinv.testing.simulator.simulation import simulate
+from distinv.testing.simulator.simulation import Outcome, simulate
 
 CHUNK = 20
 """Number of seeds that a worker process runs and records as one unit."""
@@ -69,6 +70,37 @@ class ChunkResult(msgspec.Struct, frozen=True):
     """Total number of faults in the plans."""
     digest: str
     """Digest of all events. Two versions of the code with the same digest behave identically."""
+
+
+class Variant(msgspec.Struct, frozen=True):
+    """The options that apply to every seed. An unknown bug or schedule raises ConfigError."""
+
+    injected_bug: str | None
+    schedule: str | None
+
+    def __post_init__(self) -> None:
+        for kind, name, known in (
+            ("bug", self.injected_bug, INJECTED_BUGS),
+            ("schedule", self.schedule, SCHEDULES),
+        ):
+            if name is not None and name not in known:
+                raise ConfigError(f"unknown {kind} {name!r}; choose from {', '.join(known)}")
+
+    def draw(self, seed: int) -> Plan:
+        return SCHEDULES[self.schedule].draw(seed) if self.schedule else draw_plan(seed)
+
+    def simulate(
+        self, seed: int, plan: Plan, trace: bool = False, recording: Recording | None = None
+    ) -> Outcome:
+        schedule = SCHEDULES[self.schedule] if self.schedule else None
+        with INJECTED_BUGS[self.injected_bug]() if self.injected_bug else nullcontext():
+            return simulate(seed, plan=plan, trace=trace, schedule=schedule, recording=recording)
+
+    def replay_command(self, seed: int, options: Sequence[str]) -> str:
+        """Return the command line that reruns a seed and prints its trace."""
+        schedule = [f"--schedule {self.schedule}"] if self.schedule else []
+        bug = [f"--inject-bug {self.injected_bug}"] if self.injected_bug else []
+        return " ".join([f"distinv simulate --seed {seed} --trace", *schedule, *bug, *options])
 
 
 class _Header(msgspec.Struct, frozen=True):
@@ -164,55 +196,31 @@ def code_version() -> str:
     return digest.hexdigest()
 
 
-def replay_command(
-    seed: int, injected_bug: str | None, *options: str, schedule: str | None = None
-) -> str:
-    """Return the command line that reruns a seed and prints its trace."""
-    schedule_option = () if schedule is None else (f"--schedule {schedule}",)
-    bug_option = () if injected_bug is None else (f"--inject-bug {injected_bug}",)
-    return " ".join(
-        (f"distinv simulate --seed {seed} --trace", *schedule_option, *bug_option, *options)
-    )
+def _digest_of(digests: Iterable[str]) -> str:
+    return hashlib.blake2b("".join(digests).encode(), digest_size=8).hexdigest()
 
 
-def _run_chunk(
-    seeds: range, injected_bug: str | None, schedule: str | None, settings: tuple[str, ...]
-) -> ChunkResult:
+def _run_chunk(variant: Variant, settings: Sequence[str], seeds: range) -> ChunkResult:
     started = time.perf_counter()
-    events = commands = reads = leaderships = 0
-    failed: list[Failed] = []
-    began: Counter[str] = Counter()
-    drawn = 0
-    digest = hashlib.blake2b(digest_size=8)
-    with INJECTED_BUGS[injected_bug]() if injected_bug else nullcontext():
-        for seed in seeds:
-            scripted = SCHEDULES[schedule] if schedule else None
-            plan = (scripted.draw(seed) if scripted else draw_plan(seed)).changed(settings)
-            outcome = simulate(seed, plan=plan, schedule=scripted)
-            events += outcome.events
-            commands += outcome.commands
-            reads += outcome.reads
-            leaderships += outcome.ballots
-            drawn += len(outcome.plan.faults)
-            digest.update(outcome.digest.encode())
-            began.update(type(outcome.plan.faults[each]).__name__ for each in outcome.struck)
-            if outcome.failure:
-                changes = [f"--set {setting}" for setting in settings]
-                again = replay_command(seed, injected_bug, *changes, schedule=schedule)
-                failed.append(Failed(seed, outcome.failure, again))
-    seconds = time.perf_counter() - started
+    runs = [variant.simulate(seed, variant.draw(seed).changed(settings)) for seed in seeds]
+    options = [f"--set {setting}" for setting in settings]
+    struck = [each.plan.faults[number] for each in runs for number in each.struck]
     return ChunkResult(
-        seeds[0],
-        seeds[-1],
-        events,
-        commands,
-        reads,
-        leaderships,
-        seconds,
-        tuple(failed),
-        dict(began),
-        drawn,
-        digest.hexdigest(),
+        first=seeds[0],
+        last=seeds[-1],
+        events=sum(each.events for each in runs),
+        commands=sum(each.commands for each in runs),
+        reads=sum(each.reads for each in runs),
+        leaderships=sum(each.ballots for each in runs),
+        seconds=time.perf_counter() - started,
+        failed=tuple(
+            Failed(each.seed, each.failure, variant.replay_command(each.seed, options))
+            for each in runs
+            if each.failure
+        ),
+        began=dict(Counter(type(fault).__name__ for fault in struck)),
+        drawn=sum(len(each.plan.faults) for each in runs),
+        digest=_digest_of(each.digest for each in runs),
     )
 
 
@@ -262,11 +270,9 @@ def run(
     Raises:
         ConfigError: The bug, schedule or setting is unknown, or the record file does not match.
     """
-    check_bug_name(injected_bug)
-    check_schedule(schedule)
+    variant = Variant(injected_bug, schedule)
     draw_plan(0).changed(settings)
-    changes = tuple(settings)
-    record_file = Record(record, _Header(code_version(), injected_bug, schedule, changes))
+    record_file = Record(record, _Header(code_version(), injected_bug, schedule, tuple(settings)))
     kept, todo = [], []
     for chunk in _chunks(seeds):
         if (done := record_file.done.get(chunk[0])) is not None and done.last == chunk[-1]:
@@ -275,7 +281,7 @@ def run(
             todo.append(chunk)
     started = time.perf_counter()
     results: list[ChunkResult] = []
-    run_chunk = partial(_run_chunk, injected_bug=injected_bug, schedule=schedule, settings=changes)
+    run_chunk = partial(_run_chunk, variant, settings)
     for done in _results(run_chunk, todo, jobs or os.cpu_count() or 1):
         record_file.add(done)
         results.append(done)
@@ -284,16 +290,6 @@ def run(
         if first_failure and done.failed:
             break
     return _report(seeds, kept, results, time.perf_counter() - started, json)
-
-
-def check_bug_name(injected_bug: str | None) -> None:
-    if injected_bug is not None and injected_bug not in INJECTED_BUGS:
-        raise ConfigError(f"unknown bug {injected_bug!r}; choose from {', '.join(INJECTED_BUGS)}")
-
-
-def check_schedule(schedule: str | None) -> None:
-    if schedule is not None and schedule not in SCHEDULES:
-        raise ConfigError(f"unknown schedule {schedule!r}; choose from {', '.join(SCHEDULES)}")
 
 
 def _print_progress(done: ChunkResult, ran: int, seeds: range) -> None:
@@ -321,9 +317,7 @@ def _report(
     for done in everything:
         began.update(done.began)
     drawn = sum(each.drawn for each in everything)
-    digest = hashlib.blake2b(digest_size=8)
-    for done in sorted(everything, key=lambda done: done.first):
-        digest.update(done.digest.encode())
+    digest = _digest_of(done.digest for done in sorted(everything, key=lambda done: done.first))
     if json:
         report = {
             "verdict": "failed" if failed else "ok",
@@ -331,7 +325,7 @@ def _report(
             **total,
             "faults_drawn": drawn,
             "faults_began": dict(began),
-            "digest": digest.hexdigest(),
+            "digest": digest,
             "failed": [msgspec.to_builtins(each) for each in failed],
             "run_now": ran,
             "seconds": round(seconds, 2),
@@ -350,7 +344,6 @@ def _report(
             kinds = ", ".join(f"{kind} {count:,}" for kind, count in began.items())
             print(f"{began.total():,} of {drawn:,} faults injected: {kinds}")
         print(
-            f"digest {digest.hexdigest()} (compare digests to check that two code versions "
-            "behave identically)"
+            f"digest {digest} (compare digests to check that two code versions behave identically)"
         )
     return 1 if failed else 0

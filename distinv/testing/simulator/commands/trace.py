@@ -5,23 +5,16 @@ from __future__ import annotations
 import json as json_module
 import sys
 from collections.abc import Iterable, Sequence
-from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
 from distinv.errors import ConfigError
-from distinv.testing.simulator.commands.campaign import (
-    check_bug_name,
-    check_schedule,
-    replay_command,
-)
+from distinv.testing.simulator.commands.campaign import Variant
 from distinv.testing.simulator.commands.shrink import Shrinker
-from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
-from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
-from distinv.testing.simulator.pictures.recording import Recording
-from distinv.testing.simulator.plan import Plan, draw_plan
-from distinv.testing.simulator.schedules import SCHEDULES
-from distinv.testing.simulator.simulation import Outcome, simulate
+from distinv.testing.simulator.pictures.diagram import Picture, draw
+from distinv.testing.simulator.pictures.recording import Recording, Window
+from distinv.testing.simulator.plan import Plan
+from distinv.testing.simulator.simulation import Outcome
 
 
 def run_seed(
@@ -51,20 +44,14 @@ def run_seed(
     Raises:
         ConfigError: A bug, schedule or setting is unknown, or the diagram cannot be drawn.
     """
-    check_bug_name(injected_bug)
-    check_schedule(schedule)
-    scripted = SCHEDULES[schedule] if schedule else None
-    whole = scripted.draw(seed) if scripted else draw_plan(seed)
+    variant = Variant(injected_bug, schedule)
+    whole = variant.draw(seed)
     plan = whole.changed(settings)
     if faults is not None:
         plan = plan.only(check_faults(faults, plan))
 
     recording = None if diagram is None else Recording()
-
-    def run(plan: Plan, trace: bool = False, recording: Recording | None = None) -> Outcome:
-        with INJECTED_BUGS[injected_bug]() if injected_bug else nullcontext():
-            return simulate(seed, plan=plan, trace=trace, schedule=scripted, recording=recording)
-
+    run = partial(variant.simulate, seed)
     outcome = run(plan, trace and not shrink, None if shrink else recording)
     if shrink:
         if not outcome.failure:
@@ -80,7 +67,7 @@ def run_seed(
                 file=sys.stderr,
             )
         outcome = run(smallest.plan, trace=True, recording=recording)
-    again = replay_command(seed, injected_bug, *outcome.plan.options_from(whole), schedule=schedule)
+    again = variant.replay_command(seed, outcome.plan.options_from(whole))
     picture = None
     if diagram is not None and recording is not None:
         picture = draw(recording, _title(outcome, schedule), window, failed=bool(outcome.failure))

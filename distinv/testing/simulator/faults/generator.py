@@ -5,35 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from random import Random
 
-from distinv.testing.simulator.faults.kinds import (
-    LEADER,
-    Ahead,
-    Arrive,
-    Blank,
-    Bridge,
-    ChangeKey,
-    ChangeVote,
-    ClientCrash,
-    Clog,
-    Crash,
-    Cut,
-    Eclipse,
-    Fault,
-    Fill,
-    HandOver,
-    Jump,
-    Move,
-    Pause,
-    PowerCut,
-    Revoke,
-    Rot,
-    Stall,
-    Switch,
-    Trap,
-)
-
-MS = 1_000
-
+from distinv.testing.simulator.cluster.cluster import LEADER
+from distinv.testing.simulator.cluster.settings import MS
+from distinv.testing.simulator.faults import kinds
+from distinv.testing.simulator.faults.kinds import Fault
 
 SERVER_EVENTS = 250
 """Events (datagrams and turns) per second that an idle server generates."""
@@ -70,7 +45,7 @@ _LENGTHS_US = (
     (2_200 * MS, 3_500 * MS),
 )
 _KINDS_FIT_US = 2_000 * MS
-"""The fault intervals in `_Draw.kinds` assume a run of this length.
+"""The fault intervals in `_Draw.rates` assume a run of this length.
 
 They are scaled down for shorter runs.
 """
@@ -89,9 +64,9 @@ def draw_faults(
     """Generate faults in time order. No fault starts in the last tenth of `duration_us`."""
     draw = _Draw(random, servers, clients, duration_us)
     faults: list[Fault] = [
-        Arrive(random.randrange(duration_us * 8 // 10), f"server-{number}") for number in late
+        kinds.Arrive(random.randrange(duration_us * 8 // 10), f"server-{number}") for number in late
     ]
-    for chance, low_us, high_us, one in draw.kinds():
+    for chance, low_us, high_us, one in draw.rates():
         if random.random() >= chance:
             continue
         every_us = random.randrange(low_us, high_us) * min(duration_us, _KINDS_FIT_US)
@@ -108,23 +83,23 @@ def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ..
     faults: list[Fault] = []
     if random.random() < 0.5:
         faults += [
-            Revoke(random.randrange(duration_us), random.randrange(clients))
+            kinds.Revoke(random.randrange(duration_us), random.randrange(clients))
             for _ in range(random.choice((1, 1, 2, 5)))
         ]
     if random.random() < 0.6:
         times = sorted(random.sample(range(duration_us), 6))
         steps = ("add", "use", "add", "use", "drop", "drop")
-        faults += [ChangeKey(at_us, step) for at_us, step in zip(times, steps)]
+        faults += [kinds.ChangeKey(at_us, step) for at_us, step in zip(times, steps)]
     return tuple(sorted(faults, key=lambda each: each.at_us))
 
 
-def draw_switch(random: Random, at_us: int, clients: int) -> Switch:
-    """Generate a switch of the election, the multicast or both. `plugins.py` explains the names."""
+def draw_switch(random: Random, at_us: int, clients: int) -> kinds.Switch:
+    """Generate a switch of the election, the multicast or both. See `cluster/plugins.py`."""
     others = ("custom", "custom", "custom", "broken", "missing")
     election = random.choice(("bully", "ring") * 4 + others)
     multicast = random.choice(("fanout", "group", "group", "group") * 2 + others)
     names = random.choice(((election, ""), ("", multicast), (election, multicast)))
-    return Switch(at_us, random.randrange(clients), *names)
+    return kinds.Switch(at_us, random.randrange(clients), *names)
 
 
 def draw_switches(
@@ -139,18 +114,12 @@ def draw_switches(
         if random.random() < 0.15:
             how = random.choice(("mid-turn", "mid-sync", "after-sync"))
             faults.append(
-                Trap(at_us, "switch", how, random.randrange(1 * MS, duration_us // 2 + 2 * MS))
+                kinds.Trap(
+                    at_us, "switch", how, random.randrange(1 * MS, duration_us // 2 + 2 * MS)
+                )
             )
         faults.append(draw_switch(random, at_us, clients))
     return tuple(faults)
-
-
-LATER_SEEDS = 10_000_000
-"""First seed that uses the newer faults (`draw_later`) and all command types.
-
-Adding a fault or an operation does not change the runs of lower seeds, so tests and the manual use
-those seeds. Campaigns use higher seeds by default.
-"""
 
 
 def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, ...]:
@@ -170,10 +139,10 @@ def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, .
     faults: list[Fault] = []
     if random.random() < 0.15:
         exchange = random.random() < 0.3
-        faults.append(Move(at_us(), names if exchange else some(), exchange))
+        faults.append(kinds.Move(at_us(), names if exchange else some(), exchange))
     if random.random() < 0.15:
         by_us = random.randrange(1, 48) * 3_600_000 * MS
-        faults.append(Ahead(at_us(), some(), by_us, random.randrange(duration_us)))
+        faults.append(kinds.Ahead(at_us(), some(), by_us, random.randrange(duration_us)))
     return tuple(faults)
 
 
@@ -213,7 +182,7 @@ class _Draw:
             )
         )
 
-    def kinds(self) -> list[_Kind]:
+    def rates(self) -> list[_Kind]:
         several = 0.2 if len(self._names) > 2 else 0.0
         return [
             (0.5, 400 * MS, 3_000 * MS, self._crash),
@@ -224,7 +193,7 @@ class _Draw:
             (0.4, 300 * MS, 2_000 * MS, self._cut),
             (several, 500 * MS, 3_000 * MS, self._bridge),
             (0.2, 300 * MS, 2_000 * MS, self._clog),
-            (0.2, 500 * MS, 2_000 * MS, HandOver),
+            (0.2, 500 * MS, 2_000 * MS, kinds.HandOver),
             (0.2, 1_000 * MS, 4_000 * MS, self._stall),
             (0.1, 1_000 * MS, 4_000 * MS, self._fill),
             (several / 2, 500 * MS, 4_000 * MS, self._rot),
@@ -243,29 +212,31 @@ class _Draw:
         return random.randrange(1 * MS, 30 * MS) if self._fast else random.randrange(self._long_us)
 
     def _crash(self, at_us: int) -> Fault:
-        return Crash(at_us, self._server(0.6), self._down_us())
+        return kinds.Crash(at_us, self._server(0.6), self._down_us())
 
     def _power_cut(self, at_us: int) -> Fault:
         random = self._random
         down = tuple(random.randrange(self._long_us) for _ in self._names)
         held = random.choice((0, 5 * MS, 20 * MS, 60 * MS))
-        return PowerCut(at_us, down, held, random.choice((0, self._half_us, self._half_us)))
+        return kinds.PowerCut(at_us, down, held, random.choice((0, self._half_us, self._half_us)))
 
     def _trap(self, at_us: int) -> Fault:
         random = self._random
         how = random.choice(("mid-turn", "mid-sync", "after-sync"))
-        return Trap(at_us, random.choice(self._trapped), how, random.randrange(1 * MS, 30 * MS))
+        return kinds.Trap(
+            at_us, random.choice(self._trapped), how, random.randrange(1 * MS, 30 * MS)
+        )
 
     def _eclipse(self, at_us: int) -> Fault:
         random = self._random
         how = random.choice(("mid-sync", "after-sync"))
         down, dark = random.randrange(1 * MS, 10 * MS), random.randrange(400 * MS, 900 * MS)
-        return Eclipse(at_us, "promise", how, down, dark)
+        return kinds.Eclipse(at_us, "promise", how, down, dark)
 
     def _pause(self, at_us: int) -> Fault:
         random = self._random
         target = self._server(0.4) if random.random() < 0.8 else random.choice(self._everybody)
-        return Pause(at_us, target, random.randrange(20 * MS, self._half_us))
+        return kinds.Pause(at_us, target, random.randrange(20 * MS, self._half_us))
 
     def _cut(self, at_us: int) -> Fault:
         random = self._random
@@ -273,7 +244,7 @@ class _Draw:
         if random.random() < 0.3 or not side or len(side) == len(self._everybody):
             side = (LEADER,)
         one_way = random.random() < self._one_way
-        return Cut(at_us, side, one_way, random.randrange(100 * MS, self._cut_us))
+        return kinds.Cut(at_us, side, one_way, random.randrange(100 * MS, self._cut_us))
 
     def _bridge(self, at_us: int) -> Fault:
         random = self._random
@@ -282,31 +253,35 @@ class _Draw:
             random.choice(self._names),
             random.randrange(300 * MS, max(301 * MS, 2 * self._cut_us)),
         )
-        return Bridge(at_us, hub, for_us, restart_us)
+        return kinds.Bridge(at_us, hub, for_us, restart_us)
 
     def _clog(self, at_us: int) -> Fault:
         random = self._random
         source, target = self._server(0.5), random.choice(self._everybody)
-        return Clog(at_us, source, target, random.randrange(500 * MS))
+        return kinds.Clog(at_us, source, target, random.randrange(500 * MS))
 
     def _stall(self, at_us: int) -> Fault:
-        return Stall(at_us, self._server(0.6), self._random.randrange(10 * MS, 2 * self._half_us))
+        return kinds.Stall(
+            at_us, self._server(0.6), self._random.randrange(10 * MS, 2 * self._half_us)
+        )
 
     def _fill(self, at_us: int) -> Fault:
-        return Fill(at_us, self._server(0.5), self._random.randrange(10 * MS, self._half_us))
+        return kinds.Fill(at_us, self._server(0.5), self._random.randrange(10 * MS, self._half_us))
 
     def _rot(self, at_us: int) -> Fault:
-        return Rot(at_us, self._server(0.3), self._random.random())
+        return kinds.Rot(at_us, self._server(0.3), self._random.random())
 
     def _jump(self, at_us: int) -> Fault:
-        return Jump(at_us, self._server(0.4), self._random.randrange(-30_000 * MS, 30_000 * MS))
+        return kinds.Jump(
+            at_us, self._server(0.4), self._random.randrange(-30_000 * MS, 30_000 * MS)
+        )
 
     def _change_vote(self, at_us: int) -> Fault:
-        return ChangeVote(at_us, self._server(0.2), self._random.random() < 0.4)
+        return kinds.ChangeVote(at_us, self._server(0.2), self._random.random() < 0.4)
 
     def _blank(self, at_us: int) -> Fault:
-        return Blank(at_us, self._server(0.3), self._down_us())
+        return kinds.Blank(at_us, self._server(0.3), self._down_us())
 
     def _client_crash(self, at_us: int) -> Fault:
         random = self._random
-        return ClientCrash(at_us, random.randrange(self._clients), random.randrange(300 * MS))
+        return kinds.ClientCrash(at_us, random.randrange(self._clients), random.randrange(300 * MS))

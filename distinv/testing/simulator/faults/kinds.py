@@ -8,21 +8,16 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from functools import partial
 
 from attrs import frozen
 
 from distinv.entry import EntryKind
 from distinv.storage.api import BaseRecord, BootstrapRecord, EntryRecord, PromiseRecord, Record
 from distinv.testing.simulator.checks.switches import describe
+from distinv.testing.simulator.cluster.cluster import LEADER, SimCluster
+from distinv.testing.simulator.cluster.servers import CrashPoint, SimServer
 from distinv.wire.batch import PluginSwitch, decode_batch
-
-if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
-    from distinv.testing.simulator.cluster.servers import SimServer
-    from distinv.testing.simulator.simulation import Simulation
-
-LEADER = "leader"
-"""Fault target that stands for the current leader."""
 
 
 def _ms(time_us: int) -> str:
@@ -34,7 +29,7 @@ class Fault(ABC):
     at_us: int
 
     @abstractmethod
-    def inject(self, run: Simulation) -> bool:
+    def inject(self, cluster: SimCluster) -> bool:
         """Inject the fault now. Return False if it has no target."""
 
 
@@ -51,10 +46,10 @@ class Crash(Fault):
     def __str__(self) -> str:
         return f"{self.target} crashes and is down for {_ms(self.down_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        servers = [server for server in run.servers_at(self.target) if server.alive]
+    def inject(self, cluster: SimCluster) -> bool:
+        servers = [server for server in cluster.servers_at(self.target) if server.alive]
         for server in servers:
-            run.crash(server, self.down_us)
+            cluster.crash(server, self.down_us)
         return bool(servers)
 
 
@@ -80,74 +75,22 @@ class PowerCut(Fault):
         )
         return f"the power fails{held}; the servers stay down for {downs}"
 
-    def inject(self, run: Simulation) -> bool:
+    def inject(self, cluster: SimCluster) -> bool:
         if self.held_us:
-            leaders = run.servers_at(LEADER)
-            for server in run.servers:
+            leaders = cluster.servers_at(LEADER)
+            for server in cluster.servers:
                 if server not in leaders:
-                    server.disk.stall(run.world.now + self.held_us + 1)
-        run.world.after(self.held_us, self._cut, run)
+                    server.disk.stall(cluster.world.now + self.held_us + 1)
+        cluster.world.after(self.held_us, self._cut, cluster)
         return True
 
-    def _cut(self, run: Simulation) -> None:
-        if not run.world.healed:
-            for server, down_us in zip(run.servers, self.down_us):
-                run.crash(server, down_us + self.leader_us * server.leads)
+    def _cut(self, cluster: SimCluster) -> None:
+        if not cluster.world.healed:
+            for server, down_us in zip(cluster.servers, self.down_us):
+                cluster.crash(server, down_us + self.leader_us * server.leads)
 
 
-@frozen
-class Pause(Fault):
-    """A server or client process freezes, as with SIGSTOP."""
-
-    target: str
-    for_us: int
-
-    def __str__(self) -> str:
-        return f"{self.target} pauses for {_ms(self.for_us)}"
-
-    def inject(self, run: Simulation) -> bool:
-        processes = run.targets(self.target)
-        for process in processes:
-            process.pause(run.world.now + self.for_us)
-            run.world.note(process.name, f"is paused for {_ms(self.for_us)}")
-        return bool(processes)
-
-
-@frozen
-class ClientCrash(Fault):
-    """A client crashes. After its restart it resends its commands that have idempotency keys."""
-
-    client: int
-    down_us: int
-
-    def __str__(self) -> str:
-        return f"client-{self.client} crashes and is down for {_ms(self.down_us)}"
-
-    def inject(self, run: Simulation) -> bool:
-        if self.client >= len(run.clients) or not run.clients[self.client].alive:
-            return False
-        client = run.clients[self.client]
-        client.crash()
-        run.world.after(self.down_us, run.start_client, client)
-        return True
-
-
-@frozen
-class HandOver(Fault):
-    """The leader is asked to transfer its leadership."""
-
-    def __str__(self) -> str:
-        return "the leader is asked to transfer leadership"
-
-    def inject(self, run: Simulation) -> bool:
-        leaders = run.servers_at(LEADER)
-        for server in leaders:
-            run.world.note(server.name, "is asked to transfer leadership")
-            server.transfer_leadership()
-        return bool(leaders)
-
-
-_KINDS = {"noop": EntryKind.NOOP, "voters": EntryKind.VOTERS}
+_ENTRY_KINDS = {"noop": EntryKind.NOOP, "voters": EntryKind.VOTERS}
 
 
 @frozen
@@ -180,21 +123,26 @@ class Trap(Fault):
             f"stay down for {_ms(self.down_us)}"
         )
 
-    def inject(self, run: Simulation) -> bool:
-        run.world.note("world", f"sets a trap: {self}")
-        run.traps.append(self)
+    def inject(self, cluster: SimCluster) -> bool:
+        cluster.world.note("world", f"sets a trap: {self}")
+        cluster.traps.append(partial(self._on_write, cluster))
         return True
 
-    def catches(self, server: SimServer, records: Sequence[Record]) -> bool:
-        return any(self._matches(server, record) for record in records)
+    def _on_write(
+        self, cluster: SimCluster, server: SimServer, records: Sequence[Record]
+    ) -> CrashPoint | None:
+        if not any(self._matches(server, record) for record in records):
+            return None
+        self.trigger(cluster, server, records)
+        return CrashPoint(self.how, self.down_us)
 
     def _matches(self, server: SimServer, record: Record) -> bool:
         if isinstance(record, EntryRecord):
             own = record.entry.ballot.node == server.node_id
             if self.writing == "switch" and own and record.entry.kind == EntryKind.COMMANDS:
                 return PluginSwitch in map(type, decode_batch(record.entry.payload))
-            if self.writing in _KINDS:
-                return own and record.entry.kind == _KINDS[self.writing]
+            if self.writing in _ENTRY_KINDS:
+                return own and record.entry.kind == _ENTRY_KINDS[self.writing]
             return self.writing == "entry" and not own
         if isinstance(record, PromiseRecord):
             return self.writing == "promise" and record.ballot.node != server.node_id
@@ -202,9 +150,9 @@ class Trap(Fault):
             return self.writing == "base"
         return self.writing == "birth" and isinstance(record, BootstrapRecord)
 
-    def trigger(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
+    def trigger(self, cluster: SimCluster, server: SimServer, records: Sequence[Record]) -> None:
         """Hook that runs when a write triggers this fault, just before `server` crashes."""
-        run.world.note(
+        cluster.world.note(
             server.name, f"crashes {self.how} (triggered by writing a {self.writing!r} record)"
         )
 
@@ -228,181 +176,79 @@ class Eclipse(Trap):
             f"vote for a new leader will crash {self.how} and stay down for {_ms(self.down_us)}"
         )
 
-    def inject(self, run: Simulation) -> bool:
-        leaders = run.servers_at(LEADER)
+    def inject(self, cluster: SimCluster) -> bool:
+        leaders = cluster.servers_at(LEADER)
         for leader in leaders:
-            run.world.note("network", f"{self}")
-            for server in run.servers:
-                run.world.block(leader.host, server.host, run.world.now + self.dark_us)
-            run.traps.append(self)
+            cluster.world.note("network", f"{self}")
+            for server in cluster.servers:
+                cluster.world.block(leader.host, server.host, cluster.world.now + self.dark_us)
+            cluster.traps.append(partial(self._on_write, cluster))
         return bool(leaders)
 
-    def trigger(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
-        super().trigger(run, server, records)
+    def trigger(self, cluster: SimCluster, server: SimServer, records: Sequence[Record]) -> None:
+        super().trigger(cluster, server, records)
         owners = [each.ballot.node for each in records if isinstance(each, PromiseRecord)]
-        until = run.world.now + self.dark_us
-        for other in run.servers:
-            run.world.unblock(other.host, server.host)
+        until = cluster.world.now + self.dark_us
+        for other in cluster.servers:
+            cluster.world.unblock(other.host, server.host)
             if other.node_id in owners:
-                for one in run.servers:
-                    run.world.block(other.host, one.host, until)
-                run.world.note(
+                for one in cluster.servers:
+                    cluster.world.block(other.host, one.host, until)
+                cluster.world.note(
                     "network", f"all messages from {other.name} are dropped for {_ms(self.dark_us)}"
                 )
 
 
-# --- membership -----------------------------------------------------------------------------------
-
-
 @frozen
-class Arrive(Fault):
-    """A new server starts with an empty disk."""
+class Pause(Fault):
+    """A server or client process freezes, as with SIGSTOP."""
 
     target: str
+    for_us: int
 
     def __str__(self) -> str:
-        return f"{self.target} joins"
+        return f"{self.target} pauses for {_ms(self.for_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        servers = [server for server in run.servers_at(self.target) if not server.alive]
-        for server in servers:
-            run.world.note(server.name, "joins")
-            run.start(server)
-        return bool(servers)
+    def inject(self, cluster: SimCluster) -> bool:
+        processes = cluster.targets(self.target)
+        for process in processes:
+            process.pause(cluster.world.now + self.for_us)
+            cluster.world.note(process.name, f"is paused for {_ms(self.for_us)}")
+        return bool(processes)
 
 
 @frozen
-class Blank(Fault):
-    """A server loses its disk and returns with a new id, if the fault budget allows it."""
+class ClientCrash(Fault):
+    """A client crashes. After its restart it resends its commands that have idempotency keys."""
 
-    target: str
+    client: int
     down_us: int
 
     def __str__(self) -> str:
-        return f"{self.target} loses its disk and is down for {_ms(self.down_us)}"
+        return f"client-{self.client} crashes and is down for {_ms(self.down_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        lost = False
-        for server in run.servers_at(self.target):
-            if run.budget.may_lose(server) and not run.budget.might_form_second_cluster(server):
-                run.world.note(server.name, "loses its disk")
-                run.budget.lose(server)
-                run.crash(server, self.down_us)
-                lost = True
-        return lost
-
-
-@frozen
-class ChangeVote(Fault):
-    """The leader is asked to promote a server or, if the fault budget allows it, to demote one."""
-
-    target: str
-    votes: bool
-
-    def __str__(self) -> str:
-        return f"request to {'promote' if self.votes else 'demote'} {self.target}"
-
-    def inject(self, run: Simulation) -> bool:
-        pairs = [
-            (one, other)
-            for one in run.servers_at(LEADER)
-            for other in run.servers_at(self.target)
-            if self.votes or run.budget.may_remove(other)
-        ]
-        for leader, server in pairs:
-            run.world.note(leader.name, f"receives a {self}")
-            run.budget.change_vote(server, votes=self.votes)
-            leader.change_vote(server.node_id, votes=self.votes)
-        return bool(pairs)
-
-
-# --- credentials and keys -------------------------------------------------------------------------
-
-
-@frozen
-class Revoke(Fault):
-    """A client's name is revoked. The client may be using a credential or the cluster key."""
-
-    client: int
-
-    def __str__(self) -> str:
-        return f"access is revoked for client-{self.client}"
-
-    def inject(self, run: Simulation) -> bool:
-        leaders = run.servers_at(LEADER)
-        if not leaders or self.client >= len(run.clients) or not run.clients[self.client].alive:
+    def inject(self, cluster: SimCluster) -> bool:
+        if self.client >= len(cluster.clients) or not cluster.clients[self.client].alive:
             return False
-        client = run.clients[self.client]
-        run.world.note(leaders[0].name, f"is asked to revoke {client.who}")
-        client.denied = True
-        leaders[0].revoke(client.who)
+        client = cluster.clients[self.client]
+        client.crash()
+        cluster.world.after(self.down_us, cluster.start_client, client)
         return True
 
 
 @frozen
-class ChangeKey(Fault):
-    """One step of a cluster key rotation. The step is skipped if it would lock a server out."""
-
-    step: str
-    """One of "add", "use" or "drop"."""
+class HandOver(Fault):
+    """The leader is asked to transfer its leadership."""
 
     def __str__(self) -> str:
-        return (
-            f"the servers are asked to {self.step} "
-            f"{'the old' if self.step == 'drop' else 'a new'} key"
-        )
+        return "the leader is asked to transfer leadership"
 
-    def inject(self, run: Simulation) -> bool:
-        world, servers = run.world, [server for server in run.servers if not server.broken]
-        key, changed = world.next_key, run.old_key is not None
-        if not run.plan.sealed or changed is not (self.step == "drop"):
-            return False
-        if self.step == "add":
-            for server in servers:
-                server.change_key("add", key)
-            world.keys = [world.key, key]
-            return True
-        if not all(server.has_key(key) for server in servers):
-            return False  # Like `distinv key`, stop if a server is down or lacks the key.
-        if self.step == "use":
-            for server in servers:
-                server.change_key("use", key)
-            run.old_key, world.key = world.key, key
-            world.keys.reverse()
-            return True
-        assert run.old_key is not None
-        for client in run.clients:
-            if client.alive and client.key != key:
-                client.crash()
-                world.after(1, run.start_client, client)
-        for server in servers:
-            server.record_key_drop(run.old_key)
-            server.change_key("drop", run.old_key)
-        world.keys = [key]
-        return True
-
-
-# --- plugins --------------------------------------------------------------------------------------
-
-
-@frozen
-class Switch(Fault):
-    """A client asks the cluster to switch its plugins. An empty name keeps the current plugin."""
-
-    client: int
-    election: str
-    multicast: str
-
-    def __str__(self) -> str:
-        switch = PluginSwitch(self.election, self.multicast)
-        return f"client-{self.client} requests a {describe(switch)}"
-
-    def inject(self, run: Simulation) -> bool:
-        client = run.clients[self.client % len(run.clients)]  # Shrinking removes clients.
-        if not (run.plan.switching and client.alive):
-            return False
-        client.switch(self.election, self.multicast)
-        return True
+    def inject(self, cluster: SimCluster) -> bool:
+        leaders = cluster.servers_at(LEADER)
+        for server in leaders:
+            cluster.world.note(server.name, "is asked to transfer leadership")
+            server.transfer_leadership()
+        return bool(leaders)
 
 
 # --- network --------------------------------------------------------------------------------------
@@ -421,18 +267,18 @@ class Cut(Fault):
         arrow = "cannot reach" if self.one_way else "partitioned from"
         return f"{', '.join(self.side)} {arrow} the rest for {_ms(self.for_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        side = [process for name in self.side for process in run.targets(name)]
-        rest = [process for process in run.processes if process not in side]
-        until = run.world.now + self.for_us
+    def inject(self, cluster: SimCluster) -> bool:
+        side = [process for name in self.side for process in cluster.targets(name)]
+        rest = [process for process in cluster.processes if process not in side]
+        until = cluster.world.now + self.for_us
         for one in side:
             for other in rest:
-                run.world.block(one.host, other.host, until)
+                cluster.world.block(one.host, other.host, until)
                 if not self.one_way:
-                    run.world.block(other.host, one.host, until)
+                    cluster.world.block(other.host, one.host, until)
         names = ", ".join(process.name for process in side)
         arrow = "cannot reach" if self.one_way else "partitioned from"
-        run.world.note(
+        cluster.world.note(
             "network", f"{names or 'no process'} {arrow} the rest for {_ms(self.for_us)}"
         )
         return bool(side and rest)
@@ -457,25 +303,25 @@ class Bridge(Fault):
             f"{_ms(self.for_us)}{restarts if self.restart_every_us else ''}"
         )
 
-    def inject(self, run: Simulation) -> bool:
-        until = run.world.now + self.for_us
-        hubs = run.servers_at(self.hub)
+    def inject(self, cluster: SimCluster) -> bool:
+        until = cluster.world.now + self.for_us
+        hubs = cluster.servers_at(self.hub)
         for hub in hubs:
-            run.world.note("network", f"{self}")
-            spokes = [server for server in run.servers if server is not hub]
+            cluster.world.note("network", f"{self}")
+            spokes = [server for server in cluster.servers if server is not hub]
             for one in spokes:
                 for other in spokes:
                     if one is not other:
-                        run.world.block(one.host, other.host, until)
+                        cluster.world.block(one.host, other.host, until)
             if self.restart_every_us:
-                self._restart(run, until)
+                self._restart(cluster, until)
         return bool(hubs)
 
-    def _restart(self, run: Simulation, until: int) -> None:
-        if run.world.now < until and not run.world.healed:
-            for hub in run.servers_at(self.hub):
-                run.crash(hub, 10_000)
-            run.world.after(self.restart_every_us, self._restart, run, until)
+    def _restart(self, cluster: SimCluster, until: int) -> None:
+        if cluster.world.now < until and not cluster.world.healed:
+            for hub in cluster.servers_at(self.hub):
+                cluster.crash(hub, 10_000)
+            cluster.world.after(self.restart_every_us, self._restart, cluster, until)
 
 
 @frozen
@@ -489,12 +335,12 @@ class Clog(Fault):
     def __str__(self) -> str:
         return f"the link from {self.source} to {self.target} is clogged for {_ms(self.for_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        sources, targets = run.targets(self.source), run.targets(self.target)
+    def inject(self, cluster: SimCluster) -> bool:
+        sources, targets = cluster.targets(self.source), cluster.targets(self.target)
         for source in sources:
             for target in targets:
-                run.world.clog(source.host, target.host, run.world.now + self.for_us)
-                run.world.note("network", f"{self}")
+                cluster.world.clog(source.host, target.host, cluster.world.now + self.for_us)
+                cluster.world.note("network", f"{self}")
         return bool(sources and targets)
 
 
@@ -510,9 +356,9 @@ class Move(Fault):
         names = ", ".join(self.targets)
         return f"{names} swap addresses" if self.exchange else f"{names} get new addresses"
 
-    def inject(self, run: Simulation) -> bool:
-        world = run.world
-        servers = [server for name in self.targets for server in run.servers_at(name)]
+    def inject(self, cluster: SimCluster) -> bool:
+        world = cluster.world
+        servers = [server for name in self.targets for server in cluster.servers_at(name)]
         if self.exchange:
             addresses = [server.address for server in (*servers[1:], *servers[:1])]
         else:
@@ -536,11 +382,11 @@ class Stall(Fault):
     def __str__(self) -> str:
         return f"the disk of {self.target} stalls for {_ms(self.for_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        servers = run.servers_at(self.target)
+    def inject(self, cluster: SimCluster) -> bool:
+        servers = cluster.servers_at(self.target)
         for server in servers:
-            server.disk.stall(run.world.now + self.for_us)
-            run.world.note(server.name, f"has a stalled disk for {_ms(self.for_us)}")
+            server.disk.stall(cluster.world.now + self.for_us)
+            cluster.world.note(server.name, f"has a stalled disk for {_ms(self.for_us)}")
         return bool(servers)
 
 
@@ -554,12 +400,12 @@ class Fill(Fault):
     def __str__(self) -> str:
         return f"the disk of {self.target} is full for {_ms(self.for_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        servers = run.servers_at(self.target)
+    def inject(self, cluster: SimCluster) -> bool:
+        servers = cluster.servers_at(self.target)
         for server in servers:
-            server.disk.full_until = run.world.now + self.for_us
-            run.world.note(server.name, f"has a full disk for {_ms(self.for_us)}")
-            run.world.after(self.for_us, run.start, server)
+            server.disk.full_until = cluster.world.now + self.for_us
+            cluster.world.note(server.name, f"has a full disk for {_ms(self.for_us)}")
+            cluster.world.after(self.for_us, cluster.start, server)
         return bool(servers)
 
 
@@ -577,14 +423,14 @@ class Rot(Fault):
             "length)"
         )
 
-    def inject(self, run: Simulation) -> bool:
+    def inject(self, cluster: SimCluster) -> bool:
         struck = False
-        for server in run.servers_at(self.target):
-            if server.disk.rotten or not run.budget.may_lose(server, rots=True):
+        for server in cluster.servers_at(self.target):
+            if server.disk.rotten or not cluster.budget.may_lose(server, rots=True):
                 continue
             index = server.disk.rot(self.fraction)
             if index:
-                run.world.note(
+                cluster.world.note(
                     server.name, f"has a corrupted disk: one bit of entry {index} is flipped"
                 )
                 struck = True
@@ -601,20 +447,9 @@ class Damage(Fault):
     def __str__(self) -> str:
         return f"the store of {self.target} is damaged ({self.how})"
 
-    def inject(self, run: Simulation) -> bool:
-        servers = run.servers_at(self.target)
-        return any(run.budget.may_damage(each) and each.damage(self.how) for each in servers)
-
-
-DAMAGES = {
-    "level": "UPDATE levels SET on_hand = on_hand + 64",
-    "missing-level": "DELETE FROM levels WHERE sku = (SELECT min(sku) FROM levels)",
-    "history": (
-        "WITH oldest AS (SELECT min(seq) FROM ledger) "
-        "UPDATE ledger SET time_us = time_us + 1 WHERE seq IN oldest"
-    ),
-    "block": "UPDATE ledger_blocks SET body = zeroblob(length(body))",
-}
+    def inject(self, cluster: SimCluster) -> bool:
+        servers = cluster.servers_at(self.target)
+        return any(cluster.budget.may_damage(each) and each.damage(self.how) for each in servers)
 
 
 @frozen
@@ -627,11 +462,10 @@ class Jump(Fault):
     def __str__(self) -> str:
         return f"the clock of {self.target} jumps by {self.by_us / 1_000_000:+.1f} s"
 
-    def inject(self, run: Simulation) -> bool:
-        servers = run.servers_at(self.target)
+    def inject(self, cluster: SimCluster) -> bool:
+        servers = cluster.servers_at(self.target)
         for server in servers:
-            server.skew_us += self.by_us
-            run.world.note(server.name, f"sees its clock jump by {self.by_us / 1_000_000:+.1f} s")
+            server.jump_clock(self.by_us)
         return bool(servers)
 
 
@@ -648,43 +482,177 @@ class Ahead(Fault):
         names = ", ".join(self.targets)
         return f"the clocks of {names} are {hours:.1f} h ahead for {_ms(self.for_us)}"
 
-    def inject(self, run: Simulation) -> bool:
-        servers = [server for name in self.targets for server in run.servers_at(name)]
+    def inject(self, cluster: SimCluster) -> bool:
+        servers = [server for name in self.targets for server in cluster.servers_at(name)]
         for server in servers:
-            self._set(run, server, self.by_us)
-            run.world.after(self.for_us, self._set, run, server, -self.by_us)
+            server.jump_clock(self.by_us)
+            cluster.world.after(self.for_us, server.jump_clock, -self.by_us)
         return bool(servers)
 
-    def _set(self, run: Simulation, server: SimServer, by_us: int) -> None:
-        server.skew_us += by_us
-        run.world.note(server.name, f"sees its clock jump by {by_us / 1_000_000:+.1f} s")
+
+# --- membership -----------------------------------------------------------------------------------
+
+
+@frozen
+class Arrive(Fault):
+    """A new server starts with an empty disk."""
+
+    target: str
+
+    def __str__(self) -> str:
+        return f"{self.target} joins"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        servers = [server for server in cluster.servers_at(self.target) if not server.alive]
+        for server in servers:
+            cluster.world.note(server.name, "joins")
+            cluster.start(server)
+        return bool(servers)
+
+
+@frozen
+class Blank(Fault):
+    """A server loses its disk and returns with a new id, if the fault budget allows it."""
+
+    target: str
+    down_us: int
+
+    def __str__(self) -> str:
+        return f"{self.target} loses its disk and is down for {_ms(self.down_us)}"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        lost = False
+        for server in cluster.servers_at(self.target):
+            if cluster.budget.may_lose(server) and not cluster.budget.might_form_second_cluster(
+                server
+            ):
+                cluster.world.note(server.name, "loses its disk")
+                cluster.budget.lose(server)
+                cluster.crash(server, self.down_us)
+                lost = True
+        return lost
+
+
+@frozen
+class ChangeVote(Fault):
+    """The leader is asked to promote a server or, if the fault budget allows it, to demote one."""
+
+    target: str
+    votes: bool
+
+    def __str__(self) -> str:
+        return f"request to {'promote' if self.votes else 'demote'} {self.target}"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        pairs = [
+            (one, other)
+            for one in cluster.servers_at(LEADER)
+            for other in cluster.servers_at(self.target)
+            if self.votes or cluster.budget.may_remove(other)
+        ]
+        for leader, server in pairs:
+            cluster.world.note(leader.name, f"receives a {self}")
+            cluster.budget.change_vote(server, votes=self.votes)
+            leader.change_vote(server.node_id, votes=self.votes)
+        return bool(pairs)
+
+
+# --- credentials and keys -------------------------------------------------------------------------
+
+
+@frozen
+class Revoke(Fault):
+    """A client's name is revoked. The client may be using a credential or the cluster key."""
+
+    client: int
+
+    def __str__(self) -> str:
+        return f"access is revoked for client-{self.client}"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        leaders = cluster.servers_at(LEADER)
+        if (
+            not leaders
+            or self.client >= len(cluster.clients)
+            or not cluster.clients[self.client].alive
+        ):
+            return False
+        client = cluster.clients[self.client]
+        cluster.world.note(leaders[0].name, f"is asked to revoke {client.who}")
+        client.denied = True
+        leaders[0].revoke(client.who)
+        return True
+
+
+@frozen
+class ChangeKey(Fault):
+    """One step of a cluster key rotation. The step is skipped if it would lock a server out."""
+
+    step: str
+    """One of "add", "use" or "drop"."""
+
+    def __str__(self) -> str:
+        return (
+            f"the servers are asked to {self.step} "
+            f"{'the old' if self.step == 'drop' else 'a new'} key"
+        )
+
+    def inject(self, cluster: SimCluster) -> bool:
+        world, servers = cluster.world, [server for server in cluster.servers if not server.broken]
+        key, changed = world.next_key, cluster.old_key is not None
+        if not cluster.plan.sealed or changed is not (self.step == "drop"):
+            return False
+        if self.step == "add":
+            for server in servers:
+                server.change_key("add", key)
+            world.keys = [world.key, key]
+            return True
+        if not all(server.has_key(key) for server in servers):
+            return False  # Like `distinv key`, stop if a server is down or lacks the key.
+        if self.step == "use":
+            for server in servers:
+                server.change_key("use", key)
+            cluster.old_key, world.key = world.key, key
+            world.keys.reverse()
+            return True
+        assert cluster.old_key is not None
+        for client in cluster.clients:
+            if client.alive and client.key != key:
+                client.crash()
+                world.after(1, cluster.start_client, client)
+        for server in servers:
+            server.record_key_drop(cluster.old_key)
+            server.change_key("drop", cluster.old_key)
+        world.keys = [key]
+        return True
+
+
+# --- plugins --------------------------------------------------------------------------------------
+
+
+@frozen
+class Switch(Fault):
+    """A client asks the cluster to switch its plugins. An empty name keeps the current plugin."""
+
+    client: int
+    election: str
+    multicast: str
+
+    def __str__(self) -> str:
+        switch = PluginSwitch(self.election, self.multicast)
+        return f"client-{self.client} requests a {describe(switch)}"
+
+    def inject(self, cluster: SimCluster) -> bool:
+        client = cluster.clients[self.client % len(cluster.clients)]  # Shrinking removes clients.
+        if not (cluster.plan.switching and client.alive):
+            return False
+        client.switch(self.election, self.multicast)
+        return True
 
 
 KINDS = tuple(
-    kind.__name__
-    for kind in (
-        Crash,
-        PowerCut,
-        Trap,
-        Eclipse,
-        Pause,
-        ClientCrash,
-        HandOver,
-        Cut,
-        Bridge,
-        Clog,
-        Move,
-        Stall,
-        Fill,
-        Rot,
-        Damage,
-        Jump,
-        Ahead,
-        Arrive,
-        Blank,
-        ChangeVote,
-        Revoke,
-        ChangeKey,
-        Switch,
-    )
+    name
+    for name, kind in globals().items()
+    if isinstance(kind, type) and issubclass(kind, Fault) and kind is not Fault
 )
+"""The names of all faults above, in order."""

@@ -9,26 +9,24 @@ After the restore:
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING
 
 from distinv.testing.simulator.cluster.clients import SimClient
-from distinv.testing.simulator.faults.generator import MS
-
-if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
-    from distinv.testing.simulator.simulation import Simulation
-
-Restore = Callable[[], None]
-"""A function that replaces the stopped cluster's data with the backup and starts the servers."""
+from distinv.testing.simulator.cluster.cluster import SimCluster
+from distinv.testing.simulator.cluster.settings import MS
 
 
-def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
+def lose_history(cluster: SimCluster) -> str:
     """Take a backup, run some commands, restore the backup, and run more commands.
 
     Return a description of the failure, or "" on success.
     """
-    world, history = run.world, run.world.history
+    world, history, timeout_us = cluster.world, cluster.world.history, cluster.plan.progress_us
+    random = Random(f"restore {world.seed} {cluster.plan.stream}")
+    for server in cluster.servers:
+        if server not in cluster.quorum:
+            server.broken = "its disk is corrupted"
+            server.crash()
 
     def run_commands(clients: list[SimClient]) -> bool:
         for client in clients:
@@ -40,30 +38,30 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
     def some(clients: list[SimClient]) -> list[SimClient]:
         return random.sample(clients, random.randint(1, len(clients)))
 
-    if not world.run_until(world.now + timeout_us, run.can_back_up):
+    if not world.run_until(world.now + timeout_us, cluster.can_back_up):
         return "liveness: the servers never became idle, so no backup could be taken"
-    index, restore = run.back_up(random)
+    index, restore = cluster.back_up(random)
     world.note("world", f"takes a backup at entry {index}")
-    if run.plan.switching:
-        run.clients[0].switch_finally(random)  # The restore must undo this switch.
+    if cluster.plan.switching:
+        cluster.clients[0].switch_finally(random)  # The restore must undo this switch.
     for _ in range(random.choice((1, 1, 4))):
-        for client in run.clients:
+        for client in cluster.clients:
             # The client's new session will exist only in the lost history.
             if random.random() < 0.4:
                 client.crash()
-        if not run_commands(some(run.clients)):
+        if not run_commands(some(cluster.clients)):
             return "liveness: client commands did not complete after the backup"
-    for client in some(run.clients):
+    for client in some(cluster.clients):
         client.write_and_read()  # These calls are in flight when the servers stop.
     world.run_until(world.now + random.randrange(5 * MS), lambda: False)
-    _stop_servers(run)
+    _stop_servers(cluster)
 
     world.note("world", f"is restored from the backup taken at entry {index}")
     history.rewind(index)
     restore()
-    for client in run.clients:
+    for client in cluster.clients:
         client.on_restore()
-    newcomer = SimClient(world, len(run.clients))
+    newcomer = SimClient(world, len(cluster.clients))
     world.add(newcomer)
     newcomer.skip_setup()
     # New sessions may reuse the indexes, seqs and session ids of the lost history.
@@ -71,29 +69,31 @@ def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
         newcomer.crash()
         if not run_commands([newcomer]):
             return "liveness: the commands of a new client did not complete after the restore"
-    if not run_commands(run.clients):
+    if not run_commands(cluster.clients):
         return "liveness: after the restore, an existing client is still waiting for a response"
-    for client in run.clients:
+    for client in cluster.clients:
         client.crash()
-    if run.plan.switching:
-        run.clients[0].write_and_read()
-        run.clients[0].switch_finally(random)
-    if not run_commands(run.clients) or not world.run_until(
-        world.now + timeout_us, lambda: all(client.idle for client in run.clients)
+    if cluster.plan.switching:
+        cluster.clients[0].write_and_read()
+        cluster.clients[0].switch_finally(random)
+    if not run_commands(cluster.clients) or not world.run_until(
+        world.now + timeout_us, lambda: all(client.idle for client in cluster.clients)
     ):
         return "liveness: the commands of the restarted clients did not complete after the restore"
-    return next((f"liveness: {each}" for c in (*run.clients, newcomer) for each in c.problems), "")
+    return next(
+        (f"liveness: {each}" for c in (*cluster.clients, newcomer) for each in c.problems), ""
+    )
 
 
-def _stop_servers(run: Simulation) -> None:
+def _stop_servers(cluster: SimCluster) -> None:
     """Crash all servers, and wait until their responses have drained from the network.
 
     The timer of an earlier fault can restart a server meanwhile. The wait then begins again.
     """
-    world, plan = run.world, run.plan
+    world, plan = cluster.world, cluster.plan
     drain_us = plan.latency_us + plan.reaction_us + 30 * plan.delay_us + 10 * MS
     while True:
-        for server in run.servers:
+        for server in cluster.servers:
             server.crash()
-        if not world.run_until(world.now + drain_us, lambda: any(s.alive for s in run.servers)):
+        if not world.run_until(world.now + drain_us, lambda: any(s.alive for s in cluster.servers)):
             return

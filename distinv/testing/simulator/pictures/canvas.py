@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 from textwrap import wrap
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree as ET
 
 from distinv.testing.simulator.pictures import shapes
@@ -25,11 +24,8 @@ from distinv.testing.simulator.pictures.layout import (
     width_of,
 )
 from distinv.testing.simulator.pictures.marks import Mark
-from distinv.testing.simulator.pictures.recording import Recording, State
+from distinv.testing.simulator.pictures.recording import Recording, State, Window
 from distinv.testing.simulator.pictures.shapes import GREY, INK, RED
-
-if TYPE_CHECKING:  # Avoid an import cycle with `diagram`.
-    from distinv.testing.simulator.pictures.diagram import Window
 
 BAR = 6
 """Half the width of a server's timeline."""

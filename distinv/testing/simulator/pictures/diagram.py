@@ -21,26 +21,13 @@ from distinv.testing.simulator.pictures.arrows import (
 from distinv.testing.simulator.pictures.canvas import Canvas
 from distinv.testing.simulator.pictures.decoding import Decoder
 from distinv.testing.simulator.pictures.marks import Mark, marks_of
-from distinv.testing.simulator.pictures.recording import Recording
+from distinv.testing.simulator.pictures.recording import Recording, Window
 
 ARROWS_MAX = 300
 DEFAULT_ITEMS_MAX = 90
 """Number of arrows and annotations to draw if the user has not chosen a time window."""
 BEFORE_US = 10_000
 """How long before the event of interest the diagram starts."""
-
-
-class Window(NamedTuple):
-    """A time range of the run, in microseconds of virtual time."""
-
-    since_us: int
-    until_us: int
-
-    def holds(self, at_us: int) -> bool:
-        return self.since_us <= at_us <= self.until_us
-
-    def __str__(self) -> str:
-        return f"{self.since_us / 1e6:.3f} to {self.until_us / 1e6:.3f} s"
 
 
 class Picture(NamedTuple):

@@ -6,15 +6,14 @@ Recording does not change the run: it uses no random numbers and does not affect
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from attrs import define
 
 from distinv.entry import NodeId
-
-if TYPE_CHECKING:  # Avoid an import cycle with `world`.
-    from distinv.testing.simulator.cluster.servers import SimServer
-    from distinv.testing.simulator.cluster.world import World
+from distinv.testing.simulator.cluster.cluster import SimCluster
+from distinv.testing.simulator.cluster.servers import SimServer
+from distinv.testing.simulator.cluster.world import World
 
 
 @define(eq=False)
@@ -59,6 +58,19 @@ class Line(NamedTuple):
     text: str
 
 
+class Window(NamedTuple):
+    """A time range of the run, in microseconds of virtual time."""
+
+    since_us: int
+    until_us: int
+
+    def holds(self, at_us: int) -> bool:
+        return self.since_us <= at_us <= self.until_us
+
+    def __str__(self) -> str:
+        return f"{self.since_us / 1e6:.3f} to {self.until_us / 1e6:.3f} s"
+
+
 class Recording:
     world: World
 
@@ -75,7 +87,6 @@ class Recording:
         self.owners: dict[int, str] = {}
         """Maps each server id to its host. A host gets a new id whenever it loses its disk."""
         self.ended_us = 0
-        self._servers: tuple[Sequence[SimServer], ...] = ()
         self._in_flight: dict[tuple[int, str], Datagram] = {}
         """The datagrams in flight, keyed by `id(data)` and target.
 
@@ -84,10 +95,10 @@ class Recording:
         self._states: dict[str, State] = {}
         self._commit = 0
 
-    def begin(self, world: World, *servers: Sequence[SimServer]) -> None:
-        """Start recording the servers in these lists. The lists may grow later."""
-        self.world, world.recording = world, self
-        self._servers = servers
+    def begin(self, cluster: SimCluster) -> None:
+        """Start recording the cluster's servers, including copies that are made later."""
+        self._cluster, self.world = cluster, cluster.world
+        self.world.recording = self
 
     # --- callbacks from the world -------------------------------------------------------------
 
@@ -108,7 +119,7 @@ class Recording:
         """Record any changes of server state. The world calls this after every event."""
         world = self.world
         self.ended_us = now = world.now
-        servers = [server for group in self._servers for server in group]
+        servers = [*self._cluster.servers, *self._cluster.copies]
         cut_off = _cut_off(world, [server.host for server in servers])
         for server in servers:
             state = _state_of(server, is_cut_off=server.host in cut_off)
