@@ -37,6 +37,7 @@ from distinv.client.admin.status import (
 )
 from distinv.client.backend import ClientBackend, wrong_event_loop
 from distinv.client.backend import Tracer as Tracer
+from distinv.client.context import Context
 from distinv.client.driver import ClientDriver, log_plugin_error
 from distinv.client.routing.connections import Connections
 from distinv.client.routing.servers import Dialed
@@ -291,7 +292,7 @@ class InventoryClient(AsyncInventory):
             )
             is_reliable = reliability_of(transport)
             endpoint.is_reliable = lambda address: type(address) is Dialed or is_reliable(address)
-            return ClientSession(
+            context = Context(
                 cluster_name=self._cluster_name,
                 endpoint=endpoint,
                 timing=config.timing,
@@ -304,6 +305,7 @@ class InventoryClient(AsyncInventory):
                 # A discovery that has a medium broadcasts, so it names no server to connect to.
                 falls_back=self._fallback is not None and getattr(found, "medium", None) is None,
             )
+            return ClientSession(context)
 
         group = await stack.enter_async_context(anyio.create_task_group())
         stack.callback(group.cancel_scope.cancel)

@@ -95,7 +95,7 @@ class ClientDriver:
 
     def stop(self) -> None:
         """Fail all pending calls. The owner of the task group cancels the tasks."""
-        self.session.end_all(monotonic_us())
+        self.session.traffic.end_all(monotonic_us())
         self._deliver_completions()
 
     def close(self) -> None:
@@ -107,7 +107,7 @@ class ClientDriver:
         self.stop()
         if self.failure is None and process_key() == self._pid:
             with self._failing_calls_on_error():
-                self._send(self.session.goodbye(monotonic_us()), may_connect=False)
+                self._send(self.session.traffic.goodbye(monotonic_us()), may_connect=False)
 
     async def call(self, submit: Callable[[int], int]) -> Completion:
         """Submit a call, wait for its completion, and raise its error if it failed.
@@ -161,7 +161,7 @@ class ClientDriver:
     def on_discovery(self, datagram: Datagram) -> None:
         """Process a datagram received by the discovery plugin."""
         data, address = datagram
-        self.session.receive(data, address, monotonic_us())
+        self.session.traffic.receive(data, address, monotonic_us())
         self._alarm.ring()
 
     # --- Lending the session (see `lending`) --------------------------------------------------
@@ -177,7 +177,7 @@ class ClientDriver:
     def resume(self, unsent: Sequence[tuple[Address, bytes]]) -> None:
         """Continue after another thread has used the session and produced the `unsent` output."""
         self._unsent += unsent
-        self._due = self.session.deadline()
+        self._due = self.session.traffic.deadline()
         self._alarm.ring()
 
     def replace_session(self) -> ClientSession:
@@ -212,10 +212,10 @@ class ClientDriver:
     def _on_batch(self, batch: list[Datagram]) -> None:
         session, now = self.session, monotonic_us()
         for data, address in batch:
-            session.receive(data, address, now)
+            session.traffic.receive(data, address, now)
         if session.completions:
             # The callers wake first, so one turn can also send their next calls.
-            session.update_timers(now)
+            session.traffic.update_timers(now)
             self._report()
             self._alarm.ring()
         else:
@@ -233,30 +233,30 @@ class ClientDriver:
                 await self._alarm.wait()
 
     def _on_deadline(self, now: int) -> None:
-        self.session.on_deadline(now)
-        for address in self.session.probes():
+        self.session.traffic.on_deadline(now)
+        for address in self.session.router.probes():
             if address not in self._probing:
                 self._probing[address] = None
                 self._group.start_soon(self._probe, address)
 
     def _log_connection_state(self, now: int) -> None:
-        message = self._connection_log.check(self.session.connection_state, now)
+        message = self._connection_log.check(self.session.router.connection_state, now)
         if message is not None:
             LOGGER.log(*message)
 
     def _turn(self, now: int) -> None:
         """Send pending datagrams, deliver completions, and set the next timer."""
         session, self._begun = self.session, 0
-        datagrams = session.flush(now)
+        datagrams = session.traffic.flush(now)
         if self._unsent:
             datagrams, self._unsent = self._unsent + datagrams, []
         if datagrams:
             self._send(datagrams)
         while session.dialer.closed:
             self._connections.close(session.dialer.closed.pop())
-        if session.completions or session.notices:
+        if session.completions or session.traffic.notices:
             self._report()
-        self._due = session.deadline()
+        self._due = session.traffic.deadline()
         self._alarm.set(max(0, self._due - now) / SECOND)
 
     def _send(self, datagrams: list[tuple[Address, bytes]], *, may_connect: bool = True) -> None:
@@ -280,8 +280,8 @@ class ClientDriver:
     def _report(self) -> None:
         """Deliver the session's completions, and log its notices."""
         self._deliver_completions()
-        if self.session.notices:
-            for notice in self.session.take_notices():
+        if self.session.traffic.notices:
+            for notice in self.session.traffic.take_notices():
                 self._note(notice)
 
     def _note(self, notice: Notice) -> None:
@@ -310,7 +310,7 @@ class ClientDriver:
             else:
                 is_closed = await self._transport.probe(address)
             if is_closed:
-                self.session.on_connection_refused(address, monotonic_us())
+                self.session.router.on_connection_refused(address, monotonic_us())
                 self._alarm.ring()
         finally:
             del self._probing[address]

@@ -123,7 +123,7 @@ class Lender(selectors.DefaultSelector):
             if completion is None:
                 loan.token.clear()
                 return None
-            if session.completions or session.notices or offer.line.needs_loop:
+            if session.completions or session.traffic.notices or offer.line.needs_loop:
                 self._is_recalled = True
             offer.slot.clear()
             if self._is_recalled or offer.loop_polls:
@@ -157,24 +157,24 @@ class Lender(selectors.DefaultSelector):
             return None  # The loop will report the same error.
         resends = session.resends
         while True:
-            datagrams = session.flush(now)
+            datagrams = session.traffic.flush(now)
             output = [data for address, data in datagrams if address == offer.address]
             if len(output) < len(datagrams) or session.resends != resends or self._is_recalled:
                 loan.unsent = datagrams
                 return None
             line.send(output)
-            wait_us = session.deadline() - now
+            wait_us = session.traffic.deadline() - now
             if wait_us <= 0 or line.needs_loop or not self._wait(offer, loan, wait_us):
                 return None
             now = monotonic_us()
             for data, address in line.receive(offer.address):
-                session.receive(data, address, now)
+                session.traffic.receive(data, address, now)
             for completion in session.completions:
                 if completion.call == call:
                     if completion.error is not None:
                         return None
                     session.completions.remove(completion)
-                    session.update_timers(now)
+                    session.traffic.update_timers(now)
                     return completion
 
     def _wait(self, offer: _Offer, loan: Loan, wait_us: int) -> bool:

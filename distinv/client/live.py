@@ -301,7 +301,7 @@ class LiveStock(LiveReads):
 
     def _has_leader(self) -> bool:
         """Return whether the cluster has a leader, and record any change of leader."""
-        connection_state = self._backend.opened().session.connection_state
+        connection_state = self._backend.opened().session.router.connection_state
         leader = connection_state.leader
         if leader is not None and leader.node != self._leader:
             if self._leader is not None and not connection_state.shared_log:

@@ -9,15 +9,13 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from random import Random
 
 import msgspec
 from attrs import define, field
 
 from distinv.client.availability import RETRY_AFTER
-from distinv.client.open_calls import OpenCalls
+from distinv.client.context import Context
 from distinv.client.retries import Backoff
-from distinv.config import Limits, Timing
 from distinv.errors import (
     DistinvError,
     InvalidRequest,
@@ -123,26 +121,18 @@ class _Queue:
 class Reads:
     """All pending reads and admin requests of one client."""
 
-    def __init__(
-        self,
-        *,
-        calls: OpenCalls,
-        random: Random,
-        timing: Timing,
-        limits: Limits,
-        unavailable: Callable[[str], DistinvError],
-    ) -> None:
+    def __init__(self, context: Context, unavailable: Callable[[str], DistinvError]) -> None:
         self.open: dict[int, PendingRead] = {}
         """Pending reads by id."""
         self.long_polls = 0
         """Number of pending reads that wait for new changes."""
-        self._calls = calls
-        self._timing = timing
-        self._limits = limits
+        self._calls = context.calls
+        self._timing = timing = context.timing
+        self._limits = context.limits
         self._unavailable = unavailable
         floor_us, ceiling_us = timing.client_backoff_floor_us, timing.client_backoff_ceiling_us
-        self._local = _Queue(Backoff(random, floor_us, ceiling_us))
-        self._strict = _Queue(Backoff(random, floor_us, ceiling_us))
+        self._local = _Queue(Backoff(context.random, floor_us, ceiling_us))
+        self._strict = _Queue(Backoff(context.random, floor_us, ceiling_us))
         """Queue for requests that need a leader: linearizable reads and admin requests."""
         self._queues = (self._local, self._strict)
         self._timeout_at = 0

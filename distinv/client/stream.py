@@ -18,15 +18,15 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from random import Random
 
 import msgspec
 from attrs import define
 
 from distinv.client.availability import RETRY_AFTER
+from distinv.client.context import Context
 from distinv.client.open_calls import OpenCalls
 from distinv.client.retries import Backoff
-from distinv.config import Limits, Timing
+from distinv.config import Limits
 from distinv.errors import (
     DistinvError,
     InvalidRequest,
@@ -85,17 +85,13 @@ class CommandStream:
     The caller must send the messages from `next_open` and `requests` in order.
     """
 
-    def __init__(
-        self,
-        *,
-        calls: OpenCalls,
-        random: Random,
-        timing: Timing,
-        limits: Limits,
-        nonces: Random,
-        name: str,
-        unavailable: Callable[[str], DistinvError],
-    ) -> None:
+    def __init__(self, context: Context, unavailable: Callable[[str], DistinvError]) -> None:
+        calls, random, timing, limits = (
+            context.calls,
+            context.random,
+            context.timing,
+            context.limits,
+        )
         self.session = 0
         """Id of the open session, or 0 if there is none."""
         self.held = 0
@@ -103,10 +99,10 @@ class CommandStream:
         self.retries = 0
         """Number of times that a command was resent."""
         self._calls = calls
-        self._nonces = nonces
+        self._nonces = context.nonces or random
         self._timing = timing
         self._limits = limits
-        self._name = name
+        self._name = context.name
         self._unavailable = unavailable
         self._backoff = Backoff(
             random, timing.client_backoff_floor_us, timing.client_backoff_ceiling_us

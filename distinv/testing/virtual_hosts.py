@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+from distinv.client.context import Context as ClientContext
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.core.events import LogMessage
@@ -240,7 +241,7 @@ class Client(Host):
         super().__init__(network, address)
         self.endpoint = endpoint or network.endpoint(network.new_id())
         self.id = self.endpoint.self_id
-        self.session = ClientSession(
+        context = ClientContext(
             cluster_name=CLUSTER,
             endpoint=self.endpoint,
             timing=network.config.timing,
@@ -249,6 +250,7 @@ class Client(Host):
             name="till",
             targets=targets,
         )
+        self.session = ClientSession(context)
         self.completions: dict[int, Completion] = {}
         """Completed calls, by call number."""
         self.wake()
@@ -260,19 +262,19 @@ class Client(Host):
         return self.completions.get(call)
 
     def receive(self, data: bytes, source: Address) -> None:
-        self.session.receive(data, source, self.network.now)
+        self.session.traffic.receive(data, source, self.network.now)
 
     def turn(self) -> None:
         session, now = self.session, self.network.now
-        if session.deadline() <= now:
-            session.on_deadline(now)
-        self.finish_turn(session.flush(now), session.deadline())
-        for address in session.probes():
+        if session.traffic.deadline() <= now:
+            session.traffic.on_deadline(now)
+        self.finish_turn(session.traffic.flush(now), session.traffic.deadline())
+        for address in session.router.probes():
             self.network.probe(address, partial(self.on_connection_refused, address))
         for completion in session.take_completions():
             assert completion.call not in self.completions, "a call completed twice"
             self.completions[completion.call] = completion
 
     def on_connection_refused(self, address: Address) -> None:
-        self.session.on_connection_refused(address, self.network.now)
+        self.session.router.on_connection_refused(address, self.network.now)
         self.wake()

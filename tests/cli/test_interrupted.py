@@ -12,6 +12,7 @@ import pytest
 from command_line import CommandLine, stocked
 
 from distinv.client.session import ClientSession
+from distinv.client.traffic import Traffic
 from distinv.testing.ports import free_port
 
 
@@ -39,7 +40,7 @@ def test_interrupt_after_sending_reports_an_unknown_outcome(
     stocked(shop, f"int-{backend}")
     with monkeypatch.context() as patch:
         # Interrupt instead of handling the reply.
-        patch.setattr(ClientSession, "_on_reply", press_ctrl_c)
+        patch.setattr(Traffic, "_on_reply", press_ctrl_c)
         ran = shop("ship", f"int-{backend}=1", "--backend", backend, "--json")
     assert ran.status == 130
     error = ran.json["error"]
@@ -82,7 +83,7 @@ def test_interrupted_import_can_be_repeated(
     file = tmp_path / "delivery.csv"
     file.write_text("sku,quantity\nint-import,1\n")
     with monkeypatch.context() as patch:
-        patch.setattr(ClientSession, "_on_reply", press_ctrl_c)
+        patch.setattr(Traffic, "_on_reply", press_ctrl_c)
         ran = shop("import", str(file), "--kind", "receive")
     assert (ran.status, ran.err) == (130, f"distinv: Interrupted. {AGAIN}")
     assert shop("import", str(file), "--kind", "receive").status == 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -26,13 +27,10 @@ class AdminCall:
 
     def __init__(self, what: str) -> None:
         self.calls, self.now = OpenCalls(), 0
-        self.reads = Reads(
-            calls=self.calls,
-            random=Random(1),
-            timing=CONFIG.timing,
-            limits=CONFIG.limits,
-            unavailable=unavailable,
+        context = SimpleNamespace(
+            calls=self.calls, random=Random(1), timing=CONFIG.timing, limits=CONFIG.limits
         )
+        self.reads = Reads(context, unavailable)
         self.number = self.reads.submit(b"", True, 0, MINUTE, (what, 5, False))
 
     def send(self) -> None:

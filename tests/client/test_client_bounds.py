@@ -57,7 +57,7 @@ def test_malformed_datagrams_are_dropped() -> None:
     world = World()
     world.answer(world.submit(b"a"))
     for data in (b"", b"\0" * 10, b"dI" + bytes(200), bytes(range(256))):
-        world.client.receive(data, ("10.0.0.1", 4747), world.now)
+        world.client.traffic.receive(data, ("10.0.0.1", 4747), world.now)
     server = world.servers[0]
     client = next(iter(server.clients))
     for body in (b"", b"\xff", b"\x91\xcc\xfe"):

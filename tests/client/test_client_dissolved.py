@@ -48,7 +48,7 @@ def send_dissolution(world: World, message: ClusterDissolved) -> None:
     server.start()
     server.endpoint.send_to(CLIENT, encode(message), world.now)
     for _, data in server.endpoint.flush(world.now):
-        world.client.receive(data, server.address, world.now)
+        world.client.traffic.receive(data, server.address, world.now)
 
 
 @pytest.mark.parametrize(

@@ -85,11 +85,11 @@ def test_leader_hint_with_old_ballot_is_ignored() -> None:
     world.servers[2].endpoint.send_to(CLIENT_ADDRESS, encode(beacon_of(3, 1)), world.now)
     world.leader = 2
     world.run_for(10 * MILLISECOND)
-    assert world.client.leader == world.client.current_server == NodeId(2)
+    assert world.client.router.table.leader == world.client.current_server == NodeId(2)
     assert len(world.client.servers) == 3
     world.servers[2].endpoint.send_to(CLIENT_ADDRESS, encode(beacon_of(3, 9)), world.now)
     world.run_for(10 * MILLISECOND)
-    assert world.client.leader == NodeId(3)
+    assert world.client.router.table.leader == NodeId(3)
 
 
 def beacon_of(leader: int, term: int) -> Beacon:

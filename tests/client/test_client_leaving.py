@@ -72,7 +72,7 @@ def test_failing_all_calls_reports_unknown_outcome_only_for_sent_commands() -> N
     sent, read = world.submit(b"a"), world.query(b"q")
     world.run_for(10 * MILLISECOND)
     unsent = world.submit(b"b")
-    world.client.end_all(world.now)
+    world.client.traffic.end_all(world.now)
     ends = world.answer(sent, unsent, read)
     assert isinstance(ends[0].error, OutcomeUnknown)
     assert isinstance(ends[1].error, TimedOut)

@@ -20,7 +20,7 @@ def lines_of(world: World, log: ConnectionLog, seconds: float) -> list[tuple[int
     end = world.now + int(seconds * SECOND)
     while world.now < end:
         world.run_for(SECOND // 20)
-        if (line := log.check(world.client.connection_state, world.now)) is not None:
+        if (line := log.check(world.client.router.connection_state, world.now)) is not None:
             found.append(line)
     return found
 

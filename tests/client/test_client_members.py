@@ -112,7 +112,7 @@ def test_server_list_from_current_server_takes_precedence() -> None:
     push_list(world.servers[1], world.servers[1:], leader=2, term=2)
     world.run_for(10 * MILLISECOND)
     assert sorted(known(world)) == [1, 2, 3, 4], "the current server is never dropped from the list"
-    assert world.client.leader == NodeId(2)
+    assert world.client.router.table.leader == NodeId(2)
 
 
 def test_follower_serves_reads_when_no_other_server_is_reachable() -> None:
@@ -122,7 +122,7 @@ def test_follower_serves_reads_when_no_other_server_is_reachable() -> None:
         world.cut.add(server.address)
     (end,) = world.answer(world.query(b"q"))
     assert end.value == b"answer:q"
-    assert (world.client.current_server, world.client.leader) == (NodeId(3), NodeId(1))
+    assert (world.client.current_server, world.client.router.table.leader) == (NodeId(3), NodeId(1))
     world.servers[2].intercept = None
     (end,) = world.answer(world.submit(b"a", seconds=1))
     assert isinstance(end.error, NoLeader)

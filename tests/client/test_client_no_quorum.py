@@ -60,7 +60,7 @@ def test_client_leaves_isolated_follower_for_known_leader() -> None:
     world.query(b"q", linearizable=False)
     world.run_for(SECOND)
     assert world.client.current_server == NodeId(1)
-    assert world.client.leader == NodeId(2)
+    assert world.client.router.table.leader == NodeId(2)
     world.cut.clear()
     isolate(world, 1)
     began = world.now
@@ -80,7 +80,7 @@ def test_client_learns_of_a_lost_leader_even_from_a_report_with_old_ballot() -> 
         ("10.0.0.100", 5000), encode(world.servers[0]._beacon()), world.now
     )
     world.run_for(SECOND)
-    assert (world.client.current_server, world.client.leader) == (NodeId(1), NodeId(2))
+    assert (world.client.current_server, world.client.router.table.leader) == (NodeId(1), NodeId(2))
     world.leader, world.log.ballot = 1, 1
     before = [each.role for each in world.client.servers]
     isolate(world, 1)

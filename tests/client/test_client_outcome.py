@@ -127,7 +127,9 @@ def test_redirects_to_slow_leader_do_not_exhaust_attempts() -> None:
     """The client tries a follower after each timeout. Its redirect must not reset the timeout."""
     world = World(3)
     world.answer(world.submit(b"0"))
-    (leader,) = [server for server in world.servers if server.node == world.client.leader]
+    (leader,) = [
+        server for server in world.servers if server.node == world.client.router.table.leader
+    ]
     leader.intercept = swallow
     began = world.now
     world.answer(world.submit(b"a", seconds=30), seconds=40)

@@ -128,12 +128,12 @@ def test_read_timeout_excludes_time_the_client_was_paused() -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     world.query(b"q")
-    world.client.flush(world.now)
-    world.client.deadline()
+    world.client.traffic.flush(world.now)
+    world.client.traffic.deadline()
     world.now += world.timing.client_read_us + SECOND
-    world.client.on_deadline(world.now)
+    world.client.traffic.on_deadline(world.now)
     assert world.client.current_server == NodeId(1)
-    assert world.client.deadline() < world.now + world.timing.client_read_us
+    assert world.client.traffic.deadline() < world.now + world.timing.client_read_us
 
 
 def test_local_read_is_served_without_a_leader() -> None:

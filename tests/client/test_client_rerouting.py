@@ -105,10 +105,10 @@ def test_paused_client_does_not_abandon_its_server() -> None:
     world = World(2)
     world.answer(world.submit(b"0"))
     call = world.submit(b"1")
-    world.client.flush(world.now)
-    world.client.deadline()
+    world.client.traffic.flush(world.now)
+    world.client.traffic.deadline()
     world.now += 5 * SECOND
-    world.client.on_deadline(world.now)
+    world.client.traffic.on_deadline(world.now)
     assert world.client.current_server == NodeId(1)
     (end,) = world.answer(call)
     assert end.value == b"ok:1"

@@ -144,7 +144,7 @@ def test_client_switches_to_the_leader_to_close_a_session() -> None:
     world.answer(world.query(b"q", linearizable=False))
     world.cut.clear()
     world.run_for(SECOND)
-    assert (world.client.current_server, world.client.leader) == (2, 1)
+    assert (world.client.current_server, world.client.router.table.leader) == (2, 1)
     call = world.client.end_session(12_345, world.now, world.now + 10 * SECOND)
     began = world.now
     (end,) = world.answer(call)

@@ -41,7 +41,7 @@ def test_timeout_doubles_when_a_server_presumed_dead_answers_again() -> None:
     assert world.client.current_server is None
     world.cut.clear()
     world.run_until(lambda: world.client.current_server is not None, world.now + 10 * SECOND)
-    detector = world.client._router._silence
+    detector = world.client.router._silence
     assert detector.timeout_us == 2 * TIMING.client_silence_us
     world.answer(call)
     assert detector.timeout_us == TIMING.client_silence_us

@@ -51,7 +51,7 @@ def test_late_reply_to_a_previous_client_is_not_reported_as_a_wrong_key() -> Non
     server.endpoint.send_to(CLIENT_ADDRESS, b"late", world.now)
     ((_, late),) = server.endpoint.flush(world.now)
     world.crash(1)
-    world.client.receive(late, server.address, world.now)
+    world.client.traffic.receive(late, server.address, world.now)
     (end,) = world.answer(world.query(b"q", seconds=1))
     assert isinstance(end.error, NoServer)
 

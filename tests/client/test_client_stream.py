@@ -20,7 +20,7 @@ def test_command_completes_with_its_result() -> None:
     assert end.error is None
     assert (end.session, end.number) == (world.client.session, 1)
     assert world.log.effects == [b"a"]
-    assert world.client.current_server == world.client.leader == NodeId(1)
+    assert world.client.current_server == world.client.router.table.leader == NodeId(1)
 
 
 def test_first_command_takes_four_round_trips() -> None:

@@ -536,7 +536,7 @@ async def test_calls_without_a_pause_restore_the_timeout_after_an_overload() -> 
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("tea")
-        silence = backend_of(inventory).opened().session._router._silence
+        silence = backend_of(inventory).opened().session.router._silence
         usual_us = silence.timeout_us
         silence.was_busy()
         await inventory.receive({"tea": 1})

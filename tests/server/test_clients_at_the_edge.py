@@ -11,6 +11,7 @@ from virtual_cluster import MS, CheckedServer, Till, VirtualCluster, level_of
 
 from distinv.api import calls, query_builders
 from distinv.client.admin.status import ClusterStatus, cluster_status, known_servers
+from distinv.client.context import Context
 from distinv.client.routing.servers import Dialed, host_and_port
 from distinv.client.session import ClientSession
 from distinv.config import Timing
@@ -59,7 +60,7 @@ class EdgeTill(Till):
         self.ports = count(7_000)
         self.sockets: dict[Address, Socket] = {}
         self.dials = 0
-        self.session = ClientSession(
+        context = Context(
             cluster_name="shop",
             endpoint=self.endpoint,
             timing=TIMING,
@@ -70,6 +71,7 @@ class EdgeTill(Till):
             medium=transport or "udp",
             falls_back=transport is None,
         )
+        self.session = ClientSession(context)
         cluster.till = self
 
     def finish_turn(self, datagrams: list[tuple[Address, bytes]], deadline: int | None) -> None:
@@ -148,8 +150,8 @@ class Shop(VirtualCluster):
     @property
     def transport(self) -> str | None:
         session = self.till.session
-        assert session.connection_state.current is not None
-        return session.dialer.medium_of(session.connection_state.current.address)
+        assert session.router.connection_state.current is not None
+        return session.dialer.medium_of(session.router.connection_state.current.address)
 
 
 # --- falling back ---------------------------------------------------------------------------------
@@ -189,7 +191,7 @@ def test_client_falls_back_in_mid_session_and_returns_to_udp(outage_us: int) -> 
     shop.run(outage_us)
     till.has_udp = True
     if outage_us:
-        till.session._router._finder.search_at = shop.now  # This skips 30 to 60 seconds.
+        till.session.router._finder.search_at = shop.now  # This skips 30 to 60 seconds.
     shop.sell()
     shop.run(2 * SECOND)
     assert shop.sell() < 10 * MS
@@ -376,9 +378,9 @@ def test_stranger_at_an_advertised_loopback_address_is_ignored_through_a_tunnel(
     stranger.send_to(till.address, b"hello", shop.now)
     ((_, data),) = stranger.flush(shop.now)
     till.receive(data, ("127.0.0.1", 4748))
-    assert till.session.take_notices() == []
+    assert till.session.traffic.take_notices() == []
     till.receive(data, FRONT)
-    assert [each.kind for each in till.session.take_notices()] == ["foreign_cluster"]
+    assert [each.kind for each in till.session.traffic.take_notices()] == ["foreign_cluster"]
 
 
 def test_poll_is_resent_to_a_server_that_has_restarted() -> None:

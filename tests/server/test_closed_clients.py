@@ -12,7 +12,7 @@ def test_server_stops_sending_to_departed_client(says_goodbye: bool, grace_ms: i
     cluster.settle()
     cluster.put_mugs()
     till = cluster.till
-    till.finish_turn(till.session.goodbye(cluster.now) if says_goodbye else [], None)
+    till.finish_turn(till.session.traffic.goodbye(cluster.now) if says_goodbye else [], None)
     till.stop()
     cluster.servers[3].start()  # This changes the server list.
     cluster.run(grace_ms * MS)

@@ -7,15 +7,21 @@ from typing import TypeAlias
 
 from attrs import define, field
 
-from distinv.client.open_calls import OpenCalls
+from distinv.client.context import Context
+from distinv.client.routing.servers import Server
+from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.errors import DistinvError, PermissionDenied
+from distinv.wire.codec import encode
+from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import (
     EndSession,
     KeyAnswer,
     KeyRequest,
     RequestNotAppended,
     SessionEnded,
+    SnapshotPart,
+    SnapshotPull,
     StatusReply,
     StatusRequest,
 )
@@ -43,11 +49,9 @@ class SessionCloser:
     Closing a session settles the outcome of its undecided commands.
     """
 
-    def __init__(
-        self, *, calls: OpenCalls, retry_us: int, unavailable: Callable[[str], DistinvError]
-    ) -> None:
-        self._calls = calls
-        self._retry_us = retry_us
+    def __init__(self, context: Context, unavailable: Callable[[str], DistinvError]) -> None:
+        self._calls = context.calls
+        self._retry_us = context.timing.client_silence_us
         self._unavailable = unavailable
         self.open: dict[int, SessionClose] = {}
         self._send_at = 0
@@ -119,11 +123,9 @@ class Poll:
 class Polls:
     """The polls in progress. A server that does not reply in time is omitted from the result."""
 
-    def __init__(
-        self, *, calls: OpenCalls, timeout_us: int, unavailable: Callable[[str], DistinvError]
-    ) -> None:
-        self._calls = calls
-        self._timeout_us = timeout_us
+    def __init__(self, context: Context, unavailable: Callable[[str], DistinvError]) -> None:
+        self._calls = context.calls
+        self._timeout_us = context.timing.client_silence_us
         self._unavailable = unavailable
         self.open: dict[int, Poll] = {}
 
@@ -191,3 +193,24 @@ class Polls:
     def deadline(self) -> int | None:
         times = [item.settle_at for item in self.open.values() if item.settle_at is not None]
         return min(times, default=None)
+
+
+@define
+class SnapshotChannel:
+    """Requests the chunks of a backup from any server, and passes the responses to one listener."""
+
+    endpoint: Endpoint
+    timing: Timing
+    limits: Limits
+    connect: Callable[[NodeId, int], None]
+    listener: Callable[[NodeId, SnapshotPart, int], None] | None = None
+    """Receives the sender, the chunk and the time. It must not raise."""
+
+    def pull(self, server: NodeId, pull: SnapshotPull, now: int) -> None:
+        if not self.endpoint.connected(server):
+            self.connect(server, now)
+        self.endpoint.send(server, encode(pull), now)
+
+    def on_part(self, server: Server, part: SnapshotPart, now: int) -> None:
+        if self.listener is not None:
+            self.listener(server.node, part, now)

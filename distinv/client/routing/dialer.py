@@ -18,11 +18,10 @@ from collections.abc import Sequence
 from ipaddress import ip_address
 
 from distinv._util.hosts import format_address
+from distinv.client.context import Context
 from distinv.client.routing.servers import Dialed, Server, ServerTable, host_and_port
-from distinv.config import Timing
 from distinv.entry import NodeId
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Endpoint
 
 _ROUNDS_MAX = 6
 """Rounds of an exploration. Each opens one connection per server, and at least three.
@@ -43,26 +42,17 @@ class Dialer:
     `falls_back` is true.
     """
 
-    def __init__(
-        self,
-        *,
-        medium: str | None,
-        falls_back: bool,
-        endpoint: Endpoint,
-        timing: Timing,
-        discover: bytes,
-        table: ServerTable,
-    ) -> None:
-        self.is_active = falls_back or medium == "tcp"
+    def __init__(self, context: Context, table: ServerTable, discover: bytes) -> None:
+        self.is_active = context.falls_back or context.medium == "tcp"
         self.closed: list[Dialed] = []
         """Connections that the driver should close."""
         self.due_at: int | None = None
         """Time at which to call `on_deadline`."""
-        self._medium = medium
-        self._falls_back = falls_back
-        self._endpoint = endpoint
-        self._timing = timing
-        self._delay_us = timing.client_silence_us // 2
+        self._medium = context.medium
+        self._falls_back = context.falls_back
+        self._endpoint = context.endpoint
+        self._timing = context.timing
+        self._delay_us = context.timing.client_silence_us // 2
         self._discover = discover
         self._table = table
         self._named: Sequence[Address] = ()

@@ -7,18 +7,16 @@ a current server. `is_urgent` is true if there is none, or if that server has no
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from random import Random
+from collections.abc import Callable
 
 from distinv.client.availability import ConnectionProblems
+from distinv.client.context import Context
 from distinv.client.retries import Backoff
 from distinv.client.routing.dialer import Dialer
 from distinv.client.routing.servers import Server, ServerTable
-from distinv.config import Limits, Timing
 from distinv.entry import NodeId
-from distinv.transport.api import Address
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Endpoint, Incoming
+from distinv.wire.endpoint import Incoming
 from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping
 
 
@@ -26,43 +24,22 @@ class Finder:
     """Searches for servers, and admits only those of the client's own cluster and history."""
 
     def __init__(
-        self,
-        *,
-        cluster_name: str,
-        endpoint: Endpoint,
-        timing: Timing,
-        limits: Limits,
-        random: Random,
-        targets: Callable[[], Sequence[Address]],
-        medium: str | None,
-        falls_back: bool,
-        is_bound: Callable[[], bool],
-        on_forgotten: Callable[[], None],
+        self, context: Context, *, is_bound: Callable[[], bool], on_forgotten: Callable[[], None]
     ) -> None:
         """Create the finder.
 
         `is_bound` returns whether the client has a session or has seen data. `on_forgotten` is
         called after the finder has discarded the cluster's servers, to look for another cluster.
         """
-        self.table = ServerTable(limits.servers_max)
-        self._cluster_name = cluster_name
-        self._endpoint = endpoint
-        self._timing = timing
-        self._limits = limits
-        self._random = random
-        self._targets = targets
+        self.table = ServerTable(context.limits.servers_max)
+        self._context = context
+        self._endpoint = endpoint = context.endpoint
+        self._timing = timing = context.timing
         self._is_bound = is_bound
         self._on_forgotten = on_forgotten
-        self._seek = encode(Discover(cluster_name))
-        self.dialer = Dialer(
-            medium=medium,
-            falls_back=falls_back,
-            endpoint=endpoint,
-            timing=timing,
-            discover=self._seek,
-            table=self.table,
-        )
-        self.problems = ConnectionProblems(cluster_name, has_key=bool(endpoint.key_prints))
+        self._seek = encode(Discover(context.cluster_name))
+        self.dialer = Dialer(context, self.table, self._seek)
+        self.problems = ConnectionProblems(context.cluster_name, has_key=bool(endpoint.key_prints))
         self.lost_at = 0
         """Time when the current server was lost. Only servers seen since then count as alive."""
         self.seen_at = 0
@@ -73,7 +50,7 @@ class Finder:
         """
         self._duplicate_clusters: dict[int, int] = {}
         """Ids of other clusters with the same name, with the time at which each was first seen."""
-        self._search_backoff = Backoff(random, timing.client_ping_us, timing.beacon_us)
+        self._search_backoff = Backoff(context.random, timing.client_ping_us, timing.beacon_us)
         self.search_at = 0
         self._searched_at: int | None = None
         self._pings = 0
@@ -87,7 +64,7 @@ class Finder:
         invalid in any other. As an exception, a client with no session and no data may switch to
         the beacon's cluster when its own servers are all unreachable.
         """
-        if beacon.cluster_name != self._cluster_name:
+        if beacon.cluster_name != self._context.cluster_name:
             return False
         endpoint = self._endpoint
         if beacon.cluster_id and endpoint.cluster_id == 0:
@@ -98,7 +75,7 @@ class Finder:
         if self.dialer.is_stray(incoming.address):
             return False
         self.problems.foreign(incoming.address, beacon.cluster_id)
-        if len(self._duplicate_clusters) < self._limits.servers_max:
+        if len(self._duplicate_clusters) < self._context.limits.servers_max:
             self._duplicate_clusters.setdefault(beacon.cluster_id, now)
         if is_connected:
             return False
@@ -146,7 +123,7 @@ class Finder:
 
         Nothing is lost, because only a cluster without client data can dissolve.
         """
-        named = message.cluster_name == self._cluster_name
+        named = message.cluster_name == self._context.cluster_name
         if not named or message.cluster_id != self._endpoint.cluster_id:
             return
         if message.cluster_id:
@@ -170,7 +147,7 @@ class Finder:
     def exclude(self, server: Server, now: int) -> None:
         """Ignore a server for a while, because it lacks changes that this client has seen."""
         self.problems.other_history = server.address
-        if len(self.forked) >= self._limits.servers_max:
+        if len(self.forked) >= self._context.limits.servers_max:
             del self.forked[next(iter(self.forked))]
         self.forked[server.node] = now
 
@@ -191,7 +168,7 @@ class Finder:
         """Search for servers less often, because the current server is working."""
         self._search_backoff.failures = 0
         quiet = self._timing.link_idle_us
-        self.search_at = now + quiet + self._random.randrange(quiet)
+        self.search_at = now + quiet + self._context.random.randrange(quiet)
 
     def back_off(self, now: int, *, has_calls: bool) -> None:
         """Schedule the next search, after one that began without a usable server."""
@@ -202,7 +179,7 @@ class Finder:
 
     def search(self, now: int, *, is_urgent: bool) -> None:
         """Ask for a beacon at each address where a server may be."""
-        targets = self._targets()[: 4 * self._limits.servers_max]
+        targets = self._context.targets()[: 4 * self._context.limits.servers_max]
         for address in targets:
             self._endpoint.send_to(address, self._seek, now)
         if self.dialer.is_active:

@@ -11,20 +11,18 @@ only for a nearer one, or to balance the load (see `nearest.py`).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from random import Random
 from typing import Protocol
 
 from distinv.client.availability import ConnectionState, unreachable
+from distinv.client.context import Context
 from distinv.client.retries import LeaderProbe, SilenceDetector
 from distinv.client.routing.finder import Finder
 from distinv.client.routing.nearest import Nearest
 from distinv.client.routing.servers import Server
-from distinv.config import Limits, Timing
 from distinv.entry import Ballot, NodeId
 from distinv.errors import DistinvError, NoQuorum
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Endpoint, Incoming, LinkReset, Notice, PeerSeen
+from distinv.wire.endpoint import Incoming, LinkReset, Notice, PeerSeen
 from distinv.wire.messages import Beacon, ClusterDissolved, Pong, Servers
 
 LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})
@@ -33,11 +31,6 @@ LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})
 
 class Requests(Protocol):
     """The router's view of all pending calls."""
-
-    @property
-    def has_calls(self) -> bool:
-        """Whether any call is pending."""
-        ...
 
     @property
     def bound(self) -> bool:
@@ -77,30 +70,9 @@ class Requests(Protocol):
 class Router:
     """Chooses the server that the client talks to."""
 
-    def __init__(
-        self,
-        *,
-        cluster_name: str,
-        endpoint: Endpoint,
-        timing: Timing,
-        limits: Limits,
-        random: Random,
-        targets: Callable[[], Sequence[Address]],
-        requests: Requests,
-        medium: str | None = None,
-        falls_back: bool = False,
-    ) -> None:
+    def __init__(self, context: Context, requests: Requests) -> None:
         self._finder = Finder(
-            cluster_name=cluster_name,
-            endpoint=endpoint,
-            timing=timing,
-            limits=limits,
-            random=random,
-            targets=targets,
-            medium=medium,
-            falls_back=falls_back,
-            is_bound=lambda: requests.bound,
-            on_forgotten=self._forget_cluster,
+            context, is_bound=lambda: requests.bound, on_forgotten=self._forget_cluster
         )
         self.table = self._finder.table
         self.dialer = self._finder.dialer
@@ -108,9 +80,10 @@ class Router:
         self.current: NodeId | None = None
         self.leaderless = False
         """Whether the current server has no leader, and so cannot process commands."""
-        self._endpoint = endpoint
-        self._timing = timing
-        self._random = random
+        self._endpoint = context.endpoint
+        self._timing = timing = context.timing
+        self._calls = context.calls
+        self._random = context.random
         self._requests = requests
         self._avoid: NodeId | None = None
         """The server that the client last left. The client picks it again only as a last resort."""
@@ -475,12 +448,7 @@ class Router:
 
     def _ping_leader(self, now: int) -> None:
         leader = self.table.leader
-        if (
-            leader is None
-            or leader == self.current
-            or self.current is None
-            or not self._requests.has_calls
-        ):
+        if leader is None or leader == self.current or self.current is None or not self._calls.open:
             self._leader_probe.ping_at = None
             return
         if self.cut_off(now):
@@ -525,7 +493,7 @@ class Router:
             return
         for server in self.table.all():
             self.ping(server.node, now)
-        self._finder.back_off(now, has_calls=self._requests.has_calls)
+        self._finder.back_off(now, has_calls=bool(self._calls.open))
 
     def ping(self, node: NodeId, now: int) -> None:
         number = self._finder.ping(node, now, is_urgent=not self._is_served)
@@ -534,11 +502,10 @@ class Router:
 
     # --- Failure detection --------------------------------------------------------------------
 
-    def update(self, now: int, *, awaiting_reply: bool, has_calls: bool) -> None:
+    def update(self, now: int, *, awaiting_reply: bool) -> None:
         """Update the timers at the end of a turn.
 
-        `awaiting_reply` is true if a response from the current server is pending. `has_calls` is
-        true if any call is pending.
+        `awaiting_reply` is true if a response from the current server is pending.
         """
         if self._leader_probe.first_ping_at is not None and self._leader_probe.take_due_ping(now):
             leader = self.table.leader
@@ -550,7 +517,7 @@ class Router:
                 silence.start(now)
         elif silence.pending_since is not None:
             silence.answered()
-        if not has_calls:
+        if not self._calls.open:
             self._calls_since = None
         elif self._calls_since is None:
             self._calls_since = now

@@ -144,9 +144,9 @@ def session_sizes(session: ClientSession) -> dict[str, int]:
         "waiting": len(stream._waiting),
         "window": len(stream._window),
         "again": len(stream._again),
-        "servers": len(session._router.table),
-        "probes": len(session._router._probes),
-        "notices": len(session.notices),
+        "servers": len(session.router.table),
+        "probes": len(session.router._probes),
+        "notices": len(session.traffic.notices),
         **endpoint_sizes(session._endpoint),
     }
 

@@ -124,7 +124,7 @@ class HostileServers(Fuzz):
         server = self._servers[data[0] % 3 if data else 0]
         body = data[1:_BODY_BYTES_MAX]
         datagram = server.forge(self.client.endpoint.boot, encode_unordered(body))
-        self.client.session.receive(datagram, server.address, self.net.now)
+        self.client.session.traffic.receive(datagram, server.address, self.net.now)
         self._fed += 1
         if self._fed % TURN_EVERY:
             return "taken"

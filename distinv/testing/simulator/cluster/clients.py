@@ -8,6 +8,7 @@ from attrs import define
 
 from distinv.api import query_builders
 from distinv.api.query_builders import PreparedQuery
+from distinv.client.context import Context
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.client.stream import PendingCommand
@@ -123,7 +124,7 @@ class SimClient(Process):
             payload_bytes=world.plan.payload_bytes,
         )
         endpoint.is_reliable = lambda address: world.connects(self.address, address)
-        self.session = ClientSession(
+        context = Context(
             cluster_name="shop",
             endpoint=endpoint,
             timing=world.timing,
@@ -132,6 +133,7 @@ class SimClient(Process):
             name=self.who,
             targets=lambda: [BROADCAST],
         )
+        self.session = ClientSession(context)
         self.denied = self.predates_restore = False
         self.alive = True
         self._due = self.now
@@ -359,24 +361,24 @@ class SimClient(Process):
         assert session is not None
         arrived, self.inbox = self.inbox, []
         for data, source in arrived:
-            session.receive(data, source, now)
+            session.traffic.receive(data, source, now)
         if now >= self._due:
-            session.on_deadline(now)
-        for target, data in session.flush(now):
+            session.traffic.on_deadline(now)
+        for target, data in session.traffic.flush(now):
             world.send(self.address, target, data)
-        for address in session.probes():
+        for address in session.router.probes():
             if world.refuses_connection(address):
                 self.after(400, self._refused, address)
-        if self.predates_restore and session._router._problems.other_history is not None:
+        if self.predates_restore and session.router._problems.other_history is not None:
             self._mismatched_at = now
         for completion in session.take_completions():
             self._on_completion(completion)
-        self._due = session.deadline()
+        self._due = session.traffic.deadline()
         self.wake(self.clock.when(self._due) + 20 + int(self._random.random() * 180))
 
     def _refused(self, address: tuple[str, int]) -> None:
         if self.session is not None:
-            self.session.on_connection_refused(address, self.now)
+            self.session.router.on_connection_refused(address, self.now)
             self.wake(self.world.now)
 
     def _on_completion(self, completion: Completion) -> None:
@@ -466,7 +468,7 @@ class SimClient(Process):
         waits for its whole timeout, and reports a missing leader if there is none at that moment.
         """
         assert self.session is not None
-        mismatched = self.session._router._problems.other_history is not None
+        mismatched = self.session.router._problems.other_history is not None
         leaderless = mismatched and isinstance(error, NoLeader | NoQuorum)
         expected = leaderless or isinstance(error, HistoryMismatch | OutcomeUnknown)
         return self.predates_restore and expected

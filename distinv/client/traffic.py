@@ -1,0 +1,416 @@
+"""The network side of a client's session: sending requests, handling responses, and timers.
+
+A driver passes each datagram to `receive`. After every turn, it sends the datagrams from `flush`.
+It calls `on_deadline` at the time that `deadline` returns.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from attrs import evolve
+from msgspec.structs import replace
+
+from distinv.api.values import UNKNOWN_COMMAND, UPGRADE_SERVERS
+from distinv.client.admin.cluster_requests import (
+    Polls,
+    SessionCloser,
+    SnapshotChannel,
+)
+from distinv.client.context import Context
+from distinv.client.history import HistoryCheck
+from distinv.client.reads import Reads
+from distinv.client.routing.router import Router
+from distinv.client.routing.servers import Server, host_and_port
+from distinv.client.stream import CommandStream
+from distinv.entry import NodeId
+from distinv.errors import BadDatagram, DistinvError
+from distinv.inventory.protocol.outcomes import had_no_effect
+from distinv.transport.api import Address
+from distinv.wire.bundles import encode_bundled
+from distinv.wire.codec import decode_untrusted, encode
+from distinv.wire.endpoint import Incoming, LinkReset, Notice, PeerSeen
+from distinv.wire.mark import BEGINNING
+from distinv.wire.messages import (
+    Answer,
+    Beacon,
+    ClusterDissolved,
+    Goodbye,
+    HistoryAnswer,
+    KeyAnswer,
+    Pong,
+    QueryFailed,
+    Replies,
+    Reply,
+    RequestNotAppended,
+    Requests,
+    Servers,
+    SessionEnded,
+    SessionOpened,
+    SnapshotPart,
+    StatusReply,
+)
+from distinv.wire.versions import NEWEST_PROTOCOL, Since
+
+NOTICES_MAX = 16
+"""Maximum number of buffered notices. Any further notices are dropped."""
+
+
+def _earlier(one: int | None, other: int | None) -> int | None:
+    return other if one is None or (other is not None and other < one) else one
+
+
+class Traffic:
+    """Carries the pending calls to the server that the router has chosen."""
+
+    def __init__(self, context: Context) -> None:
+        self._endpoint = endpoint = context.endpoint
+        self._timing = timing = context.timing
+        self._limits = limits = context.limits
+        self._calls = context.calls
+        self.history = HistoryCheck(endpoint, timing)
+        self.has_results = False
+        """Whether a caller may hold a receipt or a cursor that no other cluster could honor."""
+        self._checking = False
+        """Whether calls are waiting for the history check of the current server."""
+        self.router = Router(context, self)
+        self.dialer = self.router.dialer
+        self.stream = CommandStream(context, self.unavailable)
+        self.reads = Reads(context, self.unavailable)
+        self.polls = Polls(context, self.unavailable)
+        self.closer = SessionCloser(context, self.unavailable)
+        self.snapshots = SnapshotChannel(endpoint, timing, limits, self.router.ping)
+        self.notices: list[Notice] = []
+        """Buffer for `take_notices`."""
+        self._expected_at: int | None = None
+        """Time at which the session expects to be called next.
+
+        A much later call means that the process was paused.
+        """
+        self._handlers: dict[type, Callable[[Server, Any, int], None]] = {
+            Reply: self._on_reply,
+            Replies: self._on_replies,
+            Answer: self._on_answer,
+            RequestNotAppended: self._on_not_appended,
+            QueryFailed: self._on_query_failed,
+            HistoryAnswer: self._on_history_answer,
+            SessionOpened: self._on_opened,
+            SessionEnded: lambda server, message, now: self.closer.ended(message),
+            Servers: self.router.on_servers,
+            Pong: self.router.on_pong,
+            StatusReply: self._on_status,
+            KeyAnswer: self._on_key_answer,
+            SnapshotPart: self.snapshots.on_part,
+        }
+
+    def unavailable(self, reason: str) -> DistinvError:
+        return self.router.unavailable(self.history.undecided if self._checking else reason)
+
+    def take_notices(self) -> list[Notice]:
+        """Return and clear the warnings about mismatched keys, versions and clusters."""
+        notices, self.notices = self.notices, []
+        return notices
+
+    def end_all(self, now: int) -> None:
+        """Fail all pending calls as if their deadlines had passed."""
+        for call in self._calls.all():
+            call.expire(now)
+
+    def goodbye(self, now: int) -> list[tuple[Address, bytes]]:
+        """Return a closing client's final datagrams, which tell the servers to stop sending."""
+        for server in self.router.table.all():
+            if self._endpoint.protocol_of(server.node) >= Since.GOODBYE:
+                self._endpoint.send_now(server.node, encode(Goodbye()), now)
+        self._endpoint.acknowledge_all(now)
+        return self._endpoint.flush(now)
+
+    # --- Network ------------------------------------------------------------------------------
+
+    def receive(self, data: bytes, address: Address, now: int) -> None:
+        """Process one datagram. This never raises, whatever the datagram contains."""
+        incoming = self._endpoint.receive_untrusted(data, address, now)
+        if self._endpoint.events:
+            self._take_events(now)
+        for item in incoming:
+            self._deliver(item, now)
+
+    def on_deadline(self, now: int) -> None:
+        expected, self._expected_at = self._expected_at, None
+        if expected is not None and now - expected > self._timing.client_ping_us:
+            self.router.on_paused(now)
+            self.stream.on_paused(now)
+            self.reads.on_paused(now)
+            self.history.on_paused(now)
+        self._endpoint.on_deadline(now)
+        self._take_events(now)
+        self._calls.expire(now)
+        self.polls.on_deadline(now, is_connecting=self.dialer.is_busy(now))
+        self._retry_unanswered(now)
+        self.router.on_deadline(now)
+
+    def deadline(self) -> int:
+        """Return the time at which to call `on_deadline`. Call this after `flush`."""
+        first = self.router.deadline()
+        if (due := self._endpoint.deadline()) is not None and due < first:
+            first = due
+        if self._calls.open:
+            if (due := self._calls.first_deadline()) is not None and due < first:
+                first = due
+            if self.polls.open and (due := self.polls.deadline()) is not None:
+                first = min(first, due)
+        if self.stream.held or self.reads.open or self.closer.open:
+            due = self._sending_due() if self.router.ready else None
+            if due is not None and due < first:
+                first = due
+        self._expected_at = first
+        return first
+
+    def _sending_due(self) -> int | None:
+        if self._checking:
+            return _earlier(self.history.deadline(), self.reads.deadline(paused=False))
+        due = self.reads.deadline() if self.reads.open else None
+        if self.stream.held:
+            due = _earlier(due, self.stream.deadline())
+        return _earlier(due, self.closer.deadline()) if self.closer.open else due
+
+    def flush(self, now: int) -> list[tuple[Address, bytes]]:
+        """Return the datagrams to send now."""
+        if self.stream.held or self.reads.open or self.closer.open or self.polls.open:
+            self._pump(now)
+        if self._endpoint.events:
+            self._take_events(now)
+        self.update_timers(now)
+        return self._endpoint.flush(now)
+
+    def update_timers(self, now: int) -> None:
+        """Tell the router whether a response is still pending. `flush` includes this step."""
+        awaiting_reply = (
+            self.stream.in_flight
+            or (self._checking and self.history.in_flight and bool(self._calls.open))
+            or bool(self.polls.open or self.closer.open)
+            or (bool(self.reads.open) and self.reads.in_flight)
+        )
+        self.router.update(now, awaiting_reply=awaiting_reply)
+
+    # --- The `Requests` interface, used by the router -----------------------------------------
+
+    @property
+    def bound(self) -> bool:
+        return self.stream.session != 0 or self.history.has_data
+
+    def forget_cluster(self) -> None:
+        self.history.forget()
+        if self.stream.session:
+            self.stream.restart_session()
+
+    def link_lost(self, server: NodeId) -> None:
+        self.polls.resend(server)
+
+    def rewind(self, now: int, *, pause: bool = False) -> None:
+        self.history.restart()
+        self.stream.rewind(now, pause=pause)
+        self.reads.rewind()
+        self.closer.rewind(now)
+
+    def silent(self, now: int) -> None:
+        self.history.restart()
+        self.stream.silent(now)
+        self.reads.rewind()
+        self.closer.rewind(now)
+
+    def resume(self) -> None:
+        self.history.resume()
+        self.stream.resume()
+        self.reads.resume()
+
+    # --- Sending ------------------------------------------------------------------------------
+
+    def _retry_unanswered(self, now: int) -> None:
+        timeout_at = self.stream.timeout_at()
+        if timeout_at is not None and now >= timeout_at:
+            self.router.leave(now, silent=True)
+        if self.reads.check_timeout(now) or self.history.check_timeout(now):
+            self.router.leave(now, silent=False)
+
+    def _pump(self, now: int) -> None:
+        """Send the current server every request that is ready."""
+        server_id = self.router.current
+        if server_id is None or not self.router.ready:
+            return
+        if self.history.allows(server_id):
+            self._checking = False
+            self.router.on_own_history()
+            cut_off = self.router.cut_off(now)
+            sent = self.stream.held > 0 and self._pump_commands(server_id, now, cut_off)
+            if self.reads.open:
+                sent |= self._pump_queries(server_id, now)
+            if self.closer.open:
+                sent |= self._pump_session_closes(server_id, now, cut_off)
+        else:
+            self._checking = True
+            sent = self._pump_history_check(server_id, now)
+        if self.polls.open:
+            sent = True
+            self._pump_polls(now)
+        if sent and not self._endpoint.connected(server_id):
+            self.router.ping(server_id, now)  # The link was idle and has been discarded.
+
+    def _pump_history_check(self, server_id: NodeId, now: int) -> bool:
+        history, stream = self.history, self.stream
+        begun = history.begin(server_id, now)
+        if begun and self._endpoint.connected(server_id):
+            self._endpoint.send(server_id, encode(history.query(*stream.progress)), now)
+        if history.undecided:
+            begun |= self._pump_queries(server_id, now, local_only=True)
+        return begun
+
+    def _pump_commands(self, server_id: NodeId, now: int, cut_off: bool) -> bool:
+        if not self.stream.session:
+            opening = self.stream.next_open(now, pass_on=cut_off)
+            if opening is not None:
+                self._endpoint.send(server_id, encode(opening), now)
+            return opening is not None
+        requests = tuple(self.stream.requests(now, pass_on=cut_off))
+        if not requests:
+            return False
+        protocol = self._endpoint.protocol_of(server_id)
+        for body in encode_bundled(Requests, requests, protocol, self._limits):
+            if not self._endpoint.send(server_id, body, now):
+                break
+        return True
+
+    def _pump_queries(self, server_id: NodeId, now: int, *, local_only: bool = False) -> bool:
+        sent = False
+        next_query, send = self.reads.next_query, self._endpoint.send
+        while (query := next_query(now, local_only=local_only)) is not None:
+            sent = True
+            if not send(server_id, encode(query), now):
+                break
+        return sent
+
+    def _pump_session_closes(self, server_id: NodeId, now: int, cut_off: bool) -> bool:
+        """Send the pending requests to close sessions.
+
+        Also switch to the leader if it is reachable, because other servers silently ignore these
+        requests.
+        """
+        requests = self.closer.due_requests(now, pass_on=cut_off)
+        if not requests:
+            return False
+        for ending in requests:
+            self._endpoint.send(server_id, encode(ending), now)
+        if not cut_off:
+            self.router.move_to_leader(now)
+        return True
+
+    def _pump_polls(self, now: int) -> None:
+        for node, request in self.polls.due_requests(self._reachable(), now):
+            if self.dialer.is_active or not self._endpoint.connected(node):
+                self.router.ping(node, now)
+            self._endpoint.send(node, encode(request), now)
+
+    def _reachable(self) -> list[NodeId]:
+        explores = self.dialer.uses_tcp
+        return [
+            server.node
+            for server in self.router.table.all()
+            if explores or server.address is not None
+        ]
+
+    def _take_events(self, now: int) -> None:
+        for event in self._endpoint.take_events():
+            match event:
+                case LinkReset():
+                    self.router.on_link_reset(event, now)
+                case PeerSeen():
+                    self.router.on_peer_seen(event, now)
+                case Notice() if not self.dialer.is_stray(event.address):
+                    event = evolve(event, address=host_and_port(event.address))
+                    self.router.on_notice(event, now)
+                    if len(self.notices) < NOTICES_MAX:
+                        self.notices.append(event)
+
+    # --- Incoming messages --------------------------------------------------------------------
+
+    def _deliver(self, incoming: Incoming, now: int) -> None:
+        try:
+            message = decode_untrusted(incoming.body)
+        except BadDatagram:
+            return
+        handler = self._handlers.get(type(message))
+        if handler is None:
+            if isinstance(message, Beacon):
+                self.router.on_beacon(incoming, message, now)
+                if self.router.table.get(incoming.peer) is not None:
+                    # The client adopts the history of the first relay that it sees. A copy of a
+                    # shared log still lists the original cluster's servers, and the client might
+                    # otherwise switch to one of them because it is nearer.
+                    self.history.saw(incoming.peer, message.mark, checked=False)
+            elif isinstance(message, ClusterDissolved) and not self.has_results:
+                self.router.on_dissolved(message, now)
+            return
+        if not incoming.fresh or incoming.foreign:
+            return
+        server = self.router.table.get(incoming.peer)
+        if server is not None:
+            handler(server, message, now)
+            self.router.on_alive(server, now)
+
+    def _on_reply(self, server: Server, message: Reply, now: int) -> None:
+        if message.mark:
+            self.history.saw(server.node, message.mark, checked=True)
+        self.has_results = self.has_results or not had_no_effect(message.result)
+        self.stream.reply(message, now)
+        if self.router.leaderless:
+            self.router.on_serving(now)
+
+    def _on_replies(self, server: Server, message: Replies, now: int) -> None:
+        for reply in message.replies:
+            self._on_reply(server, reply, now)
+
+    def _on_answer(self, server: Server, message: Answer, now: int) -> None:
+        self.history.saw(server.node, message.mark, checked=False)
+        self.has_results = self.has_results or self.history.has_data
+        self.reads.answer(message)
+
+    def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:
+        if not message.held:
+            self.router.on_other_history(server, now)
+        elif server.node == self.router.current:
+            self.history.on_answer(server.node, message)
+
+    def _on_opened(self, server: Server, message: SessionOpened, now: int) -> None:
+        # A protocol 2 server sends no history position, but newer servers can still check the
+        # session.
+        self.history.saw(server.node, message.mark or BEGINNING, checked=True)
+        self.stream.opened(message, now)
+
+    def _on_not_appended(self, server: Server, message: RequestNotAppended, now: int) -> None:
+        if message.session and not message.number:
+            self.closer.rejected(message)
+            return
+        # From a server with this protocol, the message means that the command is malformed.
+        is_older = self._endpoint.protocol_of(server.node) < NEWEST_PROTOCOL
+        if message.detail == UNKNOWN_COMMAND and is_older:
+            message = replace(message, reason="version_mismatch", detail=UPGRADE_SERVERS)
+        self.stream.not_appended(message, now)
+        self.router.on_not_appended(
+            server, message.reason, message.leader, message.leader_address, now
+        )
+
+    def _on_query_failed(self, server: Server, message: QueryFailed, now: int) -> None:
+        if not message.number and server.node == self.router.current:
+            self.history.on_failed(message.reason, now)
+        self.reads.failed(message, now)
+        self.router.on_not_appended(
+            server, message.reason, message.leader, message.leader_address, now
+        )
+
+    def _on_key_answer(self, server: Server, message: KeyAnswer, now: int) -> None:
+        self.polls.reply(server.node, message, self._reachable())
+
+    def _on_status(self, server: Server, message: StatusReply, now: int) -> None:
+        for info in message.servers:
+            self.router.table.add_reported(NodeId(info.node), info.address, info.name)
+        self.polls.reply(server.node, message, self._reachable())
