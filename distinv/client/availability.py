@@ -20,7 +20,7 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Notice
+from distinv.wire.events import Notice
 
 WARN_AFTER_US = 2_000_000
 """Minimum duration of an outage before it is logged. An election takes less time."""

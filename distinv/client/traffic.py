@@ -28,9 +28,8 @@ from distinv.entry import NodeId
 from distinv.errors import BadDatagram, DistinvError
 from distinv.inventory.protocol.outcomes import had_no_effect
 from distinv.transport.api import Address
-from distinv.wire.bundles import encode_bundled
-from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import Incoming, LinkReset, Notice, PeerSeen
+from distinv.wire.codec import decode_untrusted, encode, encode_bundled
+from distinv.wire.events import Incoming, LinkReset, Notice, PeerSeen
 from distinv.wire.mark import BEGINNING
 from distinv.wire.messages import (
     Answer,

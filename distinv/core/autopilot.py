@@ -83,7 +83,10 @@ def _by_priority(members: Sequence[Member], leader: NodeId) -> list[Member]:
     return sorted(
         members,
         key=lambda each: (
-            *(each.node != leader, not each.responsive, not each.healthy),
-            *(not each.votes, each.node),
+            each.node != leader,
+            not each.responsive,
+            not each.healthy,
+            not each.votes,
+            each.node,
         ),
     )

@@ -79,7 +79,9 @@ class Leader:
         self._noop_index = self._serve_from = node.log.last_index + 1
         self._peers: dict[NodeId, FollowerProgress] = {
             peer: FollowerProgress(
-                *(Mode.STREAM, node.now, node.now),
+                Mode.STREAM,
+                last_heard=node.now,
+                progressed_at=node.now,
                 streams_since=node.now,
                 in_ballot=peer in promisers,
             )

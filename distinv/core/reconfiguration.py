@@ -113,7 +113,11 @@ class Reconfiguration:
         until = node.now + node.timing.admin_timeout_us
         self.requests.append(
             _VoteRequest(
-                *(request.request_id, server, request.votes, request.stop, until),
+                request.request_id,
+                server,
+                votes=request.votes,
+                stop=request.stop,
+                until=until,
                 notified_at=node.now - node.timing.heartbeat_us,
             )
         )

@@ -208,7 +208,11 @@ class Replica(Sequencer):
 
     def _start_bootstrap(self, record: BootstrapRecord, expect: int, joins: int) -> None:
         self.bootstrap = Bootstrap(
-            *(self.self_id, self.server_name, self.cluster_name, expect, record),
+            self_id=self.self_id,
+            server_name=self.server_name,
+            cluster_name=self.cluster_name,
+            expect=expect,
+            record=record,
             timing=self.timing,
             limits=self.limits,
             random=self.random,

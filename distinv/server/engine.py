@@ -47,9 +47,8 @@ from distinv.server.store.repair import Repair
 from distinv.storage.api import Recovered
 from distinv.transport.api import Address
 from distinv.wire import messages
-from distinv.wire.bundles import encode_bundled
-from distinv.wire.codec import decode_untrusted
-from distinv.wire.endpoint import Incoming
+from distinv.wire.codec import decode_untrusted, encode_bundled
+from distinv.wire.events import Incoming
 from distinv.wire.versions import Since
 
 

@@ -22,7 +22,7 @@ from distinv.server.peers.handler import PEER_MESSAGES, Peers
 from distinv.server.store.maintenance import Maintenance
 from distinv.server.store.repair import Repair
 from distinv.wire import messages
-from distinv.wire.endpoint import Incoming, LinkReset
+from distinv.wire.events import Incoming, LinkReset
 
 
 @frozen

@@ -18,7 +18,7 @@ from distinv.server.context import CheckCommand, Checked, Context
 from distinv.server.peers.handler import Peers
 from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.sharedlog.relay import LogSettings, Relay
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.messages import AdminRequest, Beacon, ClusterDissolved, Request
 
 

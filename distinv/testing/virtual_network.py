@@ -18,7 +18,8 @@ from attrs import frozen
 from distinv.config import Config
 from distinv.entry import NodeId
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Endpoint, EndpointEvent, Incoming
+from distinv.wire.endpoint import Endpoint
+from distinv.wire.events import EndpointEvent, Incoming
 from distinv.wire.keyring import seal_for
 
 BROADCAST: Address = ("255.255.255.255", 4746)

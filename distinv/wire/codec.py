@@ -6,11 +6,14 @@ The field types in `distinv._util.field_types` define the valid range of each fi
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
 import msgspec
 
+from distinv.config import Limits
 from distinv.errors import BadDatagram
-from distinv.wire.messages import Message
+from distinv.wire.messages import BUNDLE_BYTES, Message, Replies, Requests
+from distinv.wire.versions import Since
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
@@ -24,3 +27,20 @@ def decode_untrusted(body: bytes) -> Message:
         return _decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         raise BadDatagram("message") from None
+
+
+def encode_bundled(
+    kind: type[Requests | Replies], messages: tuple[Any, ...], protocol: int, limits: Limits
+) -> list[bytes]:
+    """Encode messages in order, bundled as `kind` if the receiver's `protocol` supports that.
+
+    Encoding, framing, decoding and routing cost about the same for a bundle as for one message.
+    """
+    if len(messages) < 2 or protocol < Since.BUNDLES:
+        return [*map(encode, messages)]
+    body = encode(kind(messages))
+    if len(body) <= min(BUNDLE_BYTES, limits.message_bytes):
+        return [body]
+    half = len(messages) // 2
+    first = encode_bundled(kind, messages[:half], protocol, limits)
+    return first + encode_bundled(kind, messages[half:], protocol, limits)

@@ -3,6 +3,10 @@
 The driver passes in received datagrams and the time, and sends the datagrams that `flush` returns.
 After each `receive_untrusted` and `on_deadline` it must handle the events *before* the received
 messages, because a `LinkReset` precedes the first message of the new link.
+
+An ordinary datagram comes from a connected peer at its known address, and passes through
+`receive_untrusted`, `_handle` and `Peer.take`. `slow_path.py` handles handshakes, broadcasts and
+changes of address. `notices.py` reports peers with another key, version or cluster.
 """
 
 from __future__ import annotations
@@ -18,12 +22,8 @@ from distinv.entry import NodeId
 from distinv.errors import BadDatagram, ConfigError
 from distinv.transport.api import Address
 from distinv.wire.events import (
-    DuplicateSeen,
     EndpointEvent,
     Incoming,
-    LinkReset,
-    Notice,
-    PeerSeen,
     Stats,
 )
 from distinv.wire.frame import (
@@ -37,28 +37,22 @@ from distinv.wire.frame import (
     Chunk,
     Header,
     Hello,
-    Unordered,
-    encode_header,
     encode_plain_header,
     encode_unordered,
-    mismatch,
     packed,
     parse_chunks_untrusted,
     parse_header_untrusted,
-    version_untrusted,
 )
-from distinv.wire.handshake import HandshakeResult
 from distinv.wire.link import NEVER, WINDOW_FLOOR_SEGMENTS, LinkContext
+from distinv.wire.notices import Notices
 from distinv.wire.path import (
-    IP_AND_UDP_BYTES,
-    IPV6_AND_UDP_BYTES,
     NETWORK_PAYLOAD_BYTES_MAX,
     SMALL_PAYLOAD_BYTES,
     Path,
 )
 from distinv.wire.peer import Peer
-from distinv.wire.preference import Strangers, compare
-from distinv.wire.seal import Opener, PlainSeal, Seal
+from distinv.wire.seal import Opener, Seal
+from distinv.wire.slow_path import Arrival, SlowPath
 from distinv.wire.versions import PROTOCOL_VERSIONS
 
 PAYLOAD_BYTES_MIN = 576
@@ -134,17 +128,16 @@ class Endpoint:
         """Earliest deadline in `_timers`."""
         self._by_address: dict[tuple[Address, Seal], list[bytes]] = {}
         """Unordered chunks queued by `send_to`, by destination address and seal."""
-        self._cleartext_replies: list[tuple[Address, bytes]] = []
-        """Complete unencrypted datagrams to send at the next flush."""
         self.events: list[EndpointEvent] = []
         """Events since the last `take_events`."""
-        self._next_notice_at: OrderedDict[tuple[str, Address, bool], int] = OrderedDict()
-        """Earliest time at which each warning may be repeated."""
-        self._strangers = Strangers(timing, limits.notices_max)
-        self._sender_auth: tuple[Seal, Claims | None] = seal, None
-        """Details of the datagram being processed: the seal for replies, and the sender's
-        permissions.
-        """
+        self._notices = Notices(self_id, boot, self._context, self.events)
+        self._slow_path = SlowPath(
+            boot,
+            self._context,
+            self._notices,
+            self._peers,
+            lambda address: self.is_reliable(address),
+        )
 
     @property
     def unordered_bytes(self) -> int:
@@ -163,118 +156,56 @@ class Endpoint:
         stats.received_bytes += len(data)
         try:
             if data[2:3] != _VERSION_BYTE:
-                self._reject_version_untrusted(data, address, now)
+                self._notices.reject_version_untrusted(data, address, now)
             header = parse_header_untrusted(data)
             if header.flags & WRONG_KEY:
-                return self._take_wrong_key_untrusted(data, header, address, now)
+                self._notices.take_wrong_key_untrusted(data, header, self._seal, address, now)
+                return []
             if header.fingerprint == self._fingerprint:
-                seal, body_offset = self._seal, HEADER_BYTES
-                self._sender_auth = seal, None
+                seal = reply_seal = self._seal
+                body_offset, claims = HEADER_BYTES, None
             else:
-                found = self._find_untrusted(header, data[HEADER_BYTES:])
-                if found is None:
-                    if header.receiver_boot not in (0, self.boot):
-                        # It was sent to an earlier run of this process, which had another key.
-                        raise BadDatagram("earlier process")
-                    if not self._strangers.is_alias(header.sender_boot, address, now):
-                        self._reply_wrong_key(header, address, now)
-                    raise BadDatagram("other key")
-                seal, body_offset = found.seal, HEADER_BYTES + found.body_offset
-                self._sender_auth = found.reply_seal, found.claims
+                found = self._find_untrusted(header, data[HEADER_BYTES:], address, now)
+                seal, reply_seal = found.seal, found.reply_seal
+                body_offset, claims = HEADER_BYTES + found.body_offset, found.claims
                 if found.sender != header.sender:
                     header = Header(*header[:3], found.sender, *header[4:])
             body = seal.open_untrusted(
                 header.sender_boot, header.counter, data[:body_offset], data[body_offset:]
             )
             chunks = parse_chunks_untrusted(body)
-            if header.cluster_id != self.cluster_id and self._is_foreign(header):
-                detail = f"the peer belongs to cluster {header.cluster_id:016x}"
-                if not self._strangers.is_alias(header.sender_boot, address, now):
-                    self._notice("foreign_cluster", address, detail, now)
-                return self._unordered_only(chunks, header, address)
-            return self._handle(header, chunks, address, now)
+            return self._handle(header, chunks, address, reply_seal, claims, now)
         except BadDatagram as error:
             self._drop(str(error))
             return []
 
-    def _find_untrusted(self, header: Header, sealed: bytes) -> Opener | None:
-        """Find a way to decrypt a datagram that does not use our primary key.
-
-        Return None if none of our keys matches.
-        """
-        for other in self._others:
-            if header.fingerprint == other.fingerprint:
-                return Opener(other, other, 0, header.sender, None)
-        for seal in (self._seal, *self._others):
-            found = seal.find_untrusted(header.fingerprint, header.sender, sealed)
-            if found is not None:
-                return found
-        return None
-
-    def change_seals(self, seals: Sequence[Seal]) -> None:
-        """Replace the seals. The first is the default for encryption, and all can decrypt.
-
-        Replies to a peer are encrypted with the seal that the peer uses.
-        """
-        before = [self._seal, *self._others]
-        self._seal, *self._others = seals
-        self._fingerprint = self._seal.fingerprint
-        kept = {seal.key_print: seal for seal in seals}
-        for peer in [*self._peers.values()]:
-            if peer.seal in before:
-                # If the peer's key was dropped, try the primary key, which it may also have.
-                peer.seal = kept.get(peer.seal.key_print, self._seal)
-            elif peer.seal.key_print not in kept:
-                self._evict(peer, "evicted")  # Its credential is no longer valid.
-
-    @property
-    def seals(self) -> tuple[Seal, ...]:
-        """All seals accepted for decryption. The first is used for encryption."""
-        return self._seal, *self._others
-
-    @property
-    def key_prints(self) -> tuple[bytes, ...]:
-        """Fingerprints of the accepted cluster keys; empty if there is no key."""
-        prints = [seal.key_print for seal in (self._seal, *self._others)]
-        return tuple([each for each in prints if any(each)])
-
-    def connected_peers(self) -> list[tuple[NodeId, Address | None, bytes, int]]:
-        """Return (id, address, key fingerprint, last-seen time) for each connected peer."""
-        return [
-            (peer.id, peer.address, peer.seal.key_print, peer.seen_at)
-            for peer in self._peers.values()
-            if peer.boot
-        ]
-
-    def _reject_version_untrusted(self, data: bytes, address: Address, now: int) -> None:
-        version = version_untrusted(data)
-        detail = mismatch((version, version), (VERSION, VERSION))
-        self._notice("version_mismatch", address, detail, now)
-        raise BadDatagram("version")
-
-    def _is_foreign(self, header: Header) -> bool:
-        return bool(self.cluster_id and header.cluster_id and header.cluster_id != self.cluster_id)
-
     def _handle(
-        self, header: Header, chunks: Sequence[Chunk], address: Address, now: int
+        self,
+        header: Header,
+        chunks: Sequence[Chunk],
+        address: Address,
+        seal: Seal,
+        claims: Claims | None,
+        now: int,
     ) -> list[Incoming]:
-        """Handle an authenticated datagram from this cluster, which may be stale or misdirected."""
-        if header.sender == self.self_id:
-            return self._handle_own_id(header, chunks, address)
-        peer = self._peers.get(header.sender)
-        if peer is None:
-            if not header.receiver_boot and _hello_of(chunks) is None:
-                return self._unordered_only(chunks, header, address)
-            peer = self._add(header.sender, now)
+        """Handle an authenticated datagram, which may be stale or misdirected."""
+        sender, cluster_id = header.sender, header.cluster_id
+        peer = self._peers.get(sender)
+        is_foreign = cluster_id != self.cluster_id and 0 not in (cluster_id, self.cluster_id)
+        if peer is None or is_foreign or sender == self.self_id:
+            arrival = Arrival(header, chunks, address, seal, claims, is_foreign)
+            if not self._slow_path.admits(arrival, self.self_id, now):
+                return arrival.unordered()
+            peer = self._add(sender, now)
         known = peer.handshake.boot == header.sender_boot
         if known:
             if not peer.handshake.seen.accept(header.counter):
                 raise BadDatagram("replay")
             peer.seen_at = now
-            if peer.seal is not self._sender_auth[0]:
-                self._match_peer_seal(peer)
-            self._peers.move_to_end(peer.id)
-        self._touched[peer.id] = peer
+            if peer.seal is not self._seal:  # A link that uses our primary key keeps it.
+                peer.seal = seal
+            self._peers.move_to_end(sender)
+        self._touched[sender] = peer
         if (
             known
             and header.receiver_boot == self.boot
@@ -283,209 +214,19 @@ class Endpoint:
         ):
             peer.seen_here_at = now
         else:
-            unordered = self._handle_slow_path(peer, header, chunks, address, now)
-            if unordered is not None:
+            arrival = Arrival(header, chunks, address, seal, claims)
+            if (unordered := self._slow_path.handle(peer, arrival, now)) is not None:
                 return unordered
         bodies: list[bytes] = []
         if not peer.take(chunks, now, bodies):
             peer.restart_sender()
-            self._reset_event(peer, "refused")
+            self._notices.on_reset(peer.id, "refused")
         if not bodies:
             return []
-        cluster_id, sender, (seal, claims) = header.cluster_id, peer.id, self._sender_auth
         return [
             Incoming(sender, address, body, True, False, cluster_id, True, seal, claims)
             for body in bodies
         ]
-
-    def _match_peer_seal(self, peer: Peer) -> None:
-        """Adopt the key that the peer just used. A link that already uses our primary key keeps
-        it.
-        """
-        if peer.seal is not self._seal:
-            peer.seal = self._sender_auth[0]
-
-    def _handle_own_id(
-        self, header: Header, chunks: Sequence[Chunk], address: Address
-    ) -> list[Incoming]:
-        """Handle a datagram that carries our own id. No link is ever opened to its sender."""
-        if header.sender_boot == self.boot:
-            raise BadDatagram("own")
-        self.events.append(DuplicateSeen(address, self._sender_auth[0]))
-        return self._unordered_only(chunks, header, address)
-
-    def _handle_slow_path(
-        self, peer: Peer, header: Header, chunks: Sequence[Chunk], address: Address, now: int
-    ) -> list[Incoming] | None:
-        """Handle an unusual datagram: a handshake, or one with an unexpected boot id or address.
-
-        Return the messages to deliver, or None if the caller should continue with normal
-        processing.
-        """
-        if header.receiver_boot not in (0, self.boot):
-            peer.challenge(address, header.sender_boot, self._sender_auth[0], now)
-            raise BadDatagram("earlier process")
-        if peer.awaits_better(address, now):
-            return self._unordered_only(chunks, header, address)
-        hello = _hello_of(chunks)
-        if (
-            hello is not None
-            and self._on_hello(peer, hello, header, address, now) is HandshakeResult.DUPLICATE
-        ):
-            return []
-        if peer.handshake.boot != header.sender_boot:
-            peer.challenge(address, header.sender_boot, self._sender_auth[0], now)
-            return self._unordered_only(chunks, header, address)
-        if address == peer.address:
-            peer.seen_here_at = now
-        elif compare(address, peer.address):
-            address = self._on_alias(peer, header, hello, address, now)
-        else:
-            for_us = header.receiver_boot != 0 or hello is not None
-            self._on_other_address(peer, header.counter, address, now, for_us=for_us)
-        if header.receiver_boot == 0:
-            # The sender is verified and the datagram is not a replay, but the datagram is not
-            # addressed to a specific process.
-            return self._unordered_only(chunks, header, address, known=True)
-        return None
-
-    def _on_alias(
-        self, peer: Peer, header: Header, hello: Hello | None, address: Address, now: int
-    ) -> Address:
-        """Handle a datagram from a peer's address of another rank. Return the address to report.
-
-        A preferred address is used as soon as it has worked in both directions. A worse one is used
-        only after the current address has gone silent.
-        """
-        better = compare(address, peer.address) < 0
-        silence_us = peer.preference.silence_us(peer.seen_here_at, now)
-        if not header.receiver_boot:
-            gone = silence_us >= self._timing.suspect_ceiling_us
-            if gone or (better and peer.preference.may_try_better(now)):
-                peer.challenge(address, 0, peer.seal, now)
-        elif silence_us >= self._timing.suspect_floor_us or (
-            better and not (hello and hello.wants_reply)
-        ):
-            self._on_other_address(peer, header.counter, address, now, for_us=True)
-        assert peer.address is not None, "a connected peer has an address"
-        # Behind a balancer, a connection of either family may be the only one that the peer reads.
-        return address if self.is_reliable(address) else peer.address
-
-    def _on_other_address(
-        self, peer: Peer, counter: int, address: Address, now: int, *, for_us: bool
-    ) -> None:
-        """Handle a datagram that a known peer sent from a new address.
-
-        If the datagram was addressed to this process (`for_us`), switch to the new address.
-
-        A broadcast does not prove that the peer has moved, because peers broadcast from all of
-        their addresses. For a broadcast, start a handshake at the new address if the old address
-        has gone silent.
-        """
-        if not for_us:
-            if peer.seems_moved(now):
-                peer.challenge(address, 0, peer.seal, now)
-        elif peer.handshake.is_newest(counter) and peer.may_move(now):
-            peer.found(address)
-            self.events.append(PeerSeen(peer.id, address))
-
-    def _unordered_only(
-        self, chunks: Sequence[Chunk], header: Header, address: Address, *, known: bool = False
-    ) -> list[Incoming]:
-        """Return only the datagram's unordered messages, marked as possible replays (not
-        `fresh`).
-        """
-        foreign = self._is_foreign(header)
-        known = known and not foreign
-        cluster_id, (seal, claims) = header.cluster_id, self._sender_auth
-        return [
-            Incoming(
-                *(header.sender, address, chunk.body, False, foreign, cluster_id, known),
-                seal,
-                claims,
-            )
-            for chunk in chunks
-            if isinstance(chunk, Unordered)
-        ]
-
-    def _on_hello(
-        self, peer: Peer, hello: Hello, header: Header, address: Address, now: int
-    ) -> HandshakeResult:
-        addressed_to_us = header.receiver_boot == self.boot
-        boot = header.sender_boot
-        if peer.address is None:
-            peer.learn(address, now)
-        silent = now - peer.seen_at > self._timing.suspect_ceiling_us
-        result = peer.handshake.on_hello(
-            hello, boot, header.counter, addressed_to_us, silent=silent
-        )
-        if result is HandshakeResult.DUPLICATE:
-            self._notice("same_id", address, _SAME_ID, now)
-            return result
-        if result is HandshakeResult.MISMATCH:
-            self._notice("version_mismatch", address, mismatch(hello.speaks, self.speaks), now)
-        if result is HandshakeResult.RESTARTED:
-            self._drop_links(peer, "restarted")
-        elif result is HandshakeResult.FORGOTTEN:
-            self._drop_links(peer, "forgotten")
-            peer.seal = self._sender_auth[0]  # Its key may have changed in the meantime.
-        if result in (HandshakeResult.ADOPTED, HandshakeResult.RESTARTED):
-            peer.on_connected(address, now, restarted=result is HandshakeResult.RESTARTED)
-            peer.seal = self._sender_auth[0]
-            self._peers.move_to_end(peer.id)
-            self.events.append(PeerSeen(peer.id, address))
-        if hello.wants_reply:
-            peer.send_hello(address, boot, self._sender_auth[0], hello.challenge)
-        elif boot == peer.boot:
-            peer.path.on_probe_reply()
-        return result
-
-    # --- key mismatches ---------------------------------------------------------------------
-
-    def _reply_wrong_key(self, header: Header, address: Address, now: int) -> None:
-        """Report a key mismatch locally, and send our key's fingerprint to the peer.
-
-        The fingerprint lets the peer report the mismatch too.
-        """
-        theirs = _key_name(header.fingerprint).replace("the key", "the key or credential")
-        detail = f"the peer has {theirs}, but this process has {_key_name(self._seal.key_print)}"
-        if not self._notice("wrong_key", address, detail, now):
-            return
-        answer = encode_header(
-            Header(
-                flags=WRONG_KEY,
-                fingerprint=self._fingerprint,
-                cluster_id=0,
-                sender=self.self_id,
-                sender_boot=self.boot,
-                receiver_boot=header.sender_boot,
-                counter=header.counter,
-            )
-        )
-        self._cleartext_replies.append((address, answer + _CLEAR.seal(0, 0, answer, b"")))
-
-    def _take_wrong_key_untrusted(
-        self, data: bytes, header: Header, address: Address, now: int
-    ) -> list[Incoming]:
-        """Handle a WRONG_KEY datagram, without replying.
-
-        Ignore it unless it echoes our boot id, which shows that it responds to a datagram from us.
-        """
-        _CLEAR.open_untrusted(0, 0, data[:HEADER_BYTES], data[HEADER_BYTES:])
-        asked = header.receiver_boot == self.boot
-        if not asked or header.fingerprint == self._fingerprint:
-            raise BadDatagram("wrong key unasked")
-        if header.fingerprint == self._seal.key_print:
-            detail = (
-                "the peer has the right cluster key, but is too old to support credentials: "
-                "upgrade it"
-            )
-            self._notice("version_mismatch", address, detail, now)
-        else:
-            own = _key_name(self._seal.key_print)
-            detail = f"the peer has {_key_name(header.fingerprint)}, but this process has {own}"
-            self._notice("wrong_key", address, detail, now, rejected=True)
-        return []
 
     # --- sending ----------------------------------------------------------------------------
 
@@ -515,7 +256,7 @@ class Endpoint:
         known.wake_at = 0
         if not known.push(body):
             known.restart_sender()
-            self._reset_event(known, "queue_full")
+            self._notices.on_reset(known.id, "queue_full")
             return False
         if not known.handshake.boot:
             known.start_handshake(now)
@@ -618,7 +359,7 @@ class Endpoint:
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
         """Return the datagrams to send now, at most one link window per peer."""
-        out, self._cleartext_replies = self._cleartext_replies, []
+        out, self._notices.replies = self._notices.replies, []
         if self._by_address:
             strays, self._by_address = self._by_address, {}
             for (address, seal), chunks in strays.items():
@@ -660,15 +401,7 @@ class Endpoint:
             return
         out.append((address, self._datagram(peer.boot, probe, peer.seal)))
         if peer.path.is_diagnosed:
-            headers = IPV6_AND_UDP_BYTES if ":" in address[0] else IP_AND_UDP_BYTES
-            detail = (
-                f"datagrams of {self._payload_bytes} bytes do not reach this peer, but small "
-                "ones do: the path MTU is probably below "
-                f"{self._payload_bytes + headers}. Using slower "
-                f"{SMALL_PAYLOAD_BYTES}-byte datagrams until large ones get through. Check the "
-                "MTU of any tunnels on the path"
-            )
-            self._notice("small_mtu", address, detail, now)
+            self._notices.on_small_mtu(self._payload_bytes, address, now)
 
     def _send_separate_hello(self, peer: Peer, out: list[tuple[Address, bytes]]) -> None:
         pending_hello = peer.take_separate_hello()
@@ -680,12 +413,7 @@ class Endpoint:
         seal = seal or self._seal
         self._counter += 1
         header = encode_plain_header(
-            seal.fingerprint,
-            self.cluster_id,
-            self.self_id,
-            self.boot,
-            receiver_boot,
-            self._counter,
+            seal.fingerprint, self.cluster_id, self.self_id, self.boot, receiver_boot, self._counter
         )
         return header + seal.seal(self.boot, self._counter, header, body)
 
@@ -712,7 +440,8 @@ class Endpoint:
 
     def take_events(self) -> list[EndpointEvent]:
         """Return and clear the pending events. Handle them before any received messages."""
-        events, self.events = self.events, []
+        events = self.events[:]
+        del self.events[:]
         return events
 
     def check(self) -> None:
@@ -723,6 +452,61 @@ class Endpoint:
         assert seen == sorted(seen), "peers must be ordered by last-seen time"
         for peer in self._peers.values():
             peer.check()
+
+    # --- keys -------------------------------------------------------------------------------
+
+    def _find_untrusted(self, header: Header, sealed: bytes, address: Address, now: int) -> Opener:
+        """Find a way to decrypt a datagram that does not use our primary key.
+
+        Raise BadDatagram if none of our keys matches.
+        """
+        for other in self._others:
+            if header.fingerprint == other.fingerprint:
+                return Opener(other, other, 0, header.sender, None)
+        for seal in (self._seal, *self._others):
+            found = seal.find_untrusted(header.fingerprint, header.sender, sealed)
+            if found is not None:
+                return found
+        if header.receiver_boot not in (0, self.boot):
+            # It was sent to an earlier run of this process, which had another key.
+            raise BadDatagram("earlier process")
+        self._notices.on_wrong_key(header, self._seal, address, now)
+        raise BadDatagram("other key")
+
+    def change_seals(self, seals: Sequence[Seal]) -> None:
+        """Replace the seals. The first is the default for encryption, and all can decrypt.
+
+        Replies to a peer are encrypted with the seal that the peer uses.
+        """
+        before = [self._seal, *self._others]
+        self._seal, *self._others = seals
+        self._fingerprint = self._seal.fingerprint
+        kept = {seal.key_print: seal for seal in seals}
+        for peer in [*self._peers.values()]:
+            if peer.seal in before:
+                # If the peer's key was dropped, try the primary key, which it may also have.
+                peer.seal = kept.get(peer.seal.key_print, self._seal)
+            elif peer.seal.key_print not in kept:
+                self._evict(peer, "evicted")  # Its credential is no longer valid.
+
+    @property
+    def seals(self) -> tuple[Seal, ...]:
+        """All seals accepted for decryption. The first is used for encryption."""
+        return self._seal, *self._others
+
+    @property
+    def key_prints(self) -> tuple[bytes, ...]:
+        """Fingerprints of the accepted cluster keys; empty if there is no key."""
+        prints = [seal.key_print for seal in (self._seal, *self._others)]
+        return tuple([each for each in prints if any(each)])
+
+    def connected_peers(self) -> list[tuple[NodeId, Address | None, bytes, int]]:
+        """Return (id, address, key fingerprint, last-seen time) for each connected peer."""
+        return [
+            (peer.id, peer.address, peer.seal.key_print, peer.seen_at)
+            for peer in self._peers.values()
+            if peer.boot
+        ]
 
     # --- peers ------------------------------------------------------------------------------
 
@@ -736,58 +520,10 @@ class Endpoint:
     def _evict(self, peer: Peer, reason: str) -> None:
         self.forget(peer.id)
         if peer.in_use:
-            self._reset_event(peer, reason)
-
-    def _drop_links(self, peer: Peer, reason: str) -> None:
-        peer.drop_links(restarted=reason == "restarted")
-        self._reset_event(peer, reason)
-
-    def _reset_event(self, peer: Peer, reason: str) -> None:
-        self.stats.resets += 1
-        self.events.append(LinkReset(peer.id, reason))
-
-    # --- counters and warnings --------------------------------------------------------------
+            self._notices.on_reset(peer.id, reason)
 
     def _drop(self, reason: str) -> None:
         self.dropped[reason] = self.dropped.get(reason, 0) + 1
 
-    def _notice(
-        self, kind: str, address: Address, detail: str, now: int, *, rejected: bool = False
-    ) -> bool:
-        """Emit a warning unless it was emitted recently. Return whether it was emitted."""
-        key = (kind, address, rejected)
-        if self._next_notice_at.get(key, now) > now:
-            return False
-        self._next_notice_at[key] = now + self._timing.notice_us
-        self._next_notice_at.move_to_end(key)
-        if len(self._next_notice_at) > self._limits.notices_max:
-            self._next_notice_at.popitem(last=False)
-        self.events.append(Notice(kind, address, detail, rejected))
-        return True
-
 
 _VERSION_BYTE = bytes([VERSION])
-_CLEAR = PlainSeal()
-_SAME_ID = "two processes have the same id: was a data directory copied?"
-
-
-def _hello_of(chunks: Sequence[Chunk]) -> Hello | None:
-    """Return the datagram's Hello, if any. A Hello is always the first chunk."""
-    first = chunks[0] if chunks else None
-    return first if isinstance(first, Hello) else None
-
-
-def _key_name(fingerprint: bytes) -> str:
-    return f"the key {fingerprint.hex()}" if any(fingerprint) else "no key"
-
-
-__all__ = [
-    "Endpoint",
-    "EndpointEvent",
-    "Incoming",
-    "LinkReset",
-    "Notice",
-    "PeerSeen",
-    "Stats",
-    "DuplicateSeen",
-]

@@ -15,7 +15,7 @@ from distinv.testing.virtual_hosts import CLUSTER, Client
 from distinv.testing.virtual_network import EndpointHost, Faults, VirtualNetwork
 from distinv.transport.api import Address
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import EndpointEvent, Incoming, LinkReset
+from distinv.wire.events import EndpointEvent, Incoming, LinkReset
 from distinv.wire.messages import (
     Answer,
     Beacon,

@@ -27,7 +27,7 @@ def test_bundles_are_sent_only_if_both_sides_support_them(
         sent.add(type(message))
         return encode(message)
 
-    monkeypatch.setattr("distinv.wire.bundles.encode", record)
+    monkeypatch.setattr("distinv.wire.codec.encode", record)
     for call in [cluster.till.submit(calls.ship({"mug": 1})) for _ in range(3)]:
         assert cluster.ends(call).error is None
     assert sent & {Requests, Replies} == ({Requests, Replies} if client == server else set())

@@ -11,7 +11,7 @@ from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import Revoked
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.keyring import ClusterSeal
 from distinv.wire.messages import (
     Beacon,

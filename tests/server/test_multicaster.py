@@ -15,7 +15,7 @@ from distinv.multicast.api import Deliver, Group, LogMessage, MulticastAction, U
 from distinv.server.context import Settings
 from distinv.server.log.multicaster import Multicaster
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.messages import Append, AppendMismatch, HeartbeatAck, MulticastBody, Ping
 
 PEER, OTHER = NodeId(2), NodeId(3)

@@ -12,7 +12,7 @@ from script import duration_ms, expect
 
 from distinv.testing.virtual_network import EndpointHost, Faults, VirtualNetwork
 from distinv.transport.api import Address
-from distinv.wire.endpoint import EndpointEvent, Incoming, LinkReset
+from distinv.wire.events import EndpointEvent, Incoming, LinkReset
 from distinv.wire.frame import (
     HEADER_BYTES,
     Ack,

@@ -20,7 +20,8 @@ from distinv.testing.virtual_network import VirtualNetwork
 from distinv.transport.api import Address
 from distinv.wire.batch import SessionCommand, decode_batch
 from distinv.wire.codec import decode_untrusted
-from distinv.wire.endpoint import Endpoint, Incoming
+from distinv.wire.endpoint import Endpoint
+from distinv.wire.events import Incoming
 
 
 class ShopServer(Server):

@@ -6,7 +6,8 @@ from typing import Any
 
 from distinv.testing.virtual_network import EndpointHost, Faults, VirtualNetwork
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Endpoint, EndpointEvent, Incoming, LinkReset, Notice
+from distinv.wire.endpoint import Endpoint
+from distinv.wire.events import EndpointEvent, Incoming, LinkReset, Notice
 
 SECOND = 1_000_000
 CLEAN = Faults()

@@ -7,7 +7,7 @@ from lossy_network import SECOND, Host, Network, pair
 
 from distinv.config import Timing
 from distinv.transport.api import Address
-from distinv.wire.endpoint import PeerSeen
+from distinv.wire.events import PeerSeen
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
 
 BEACON_US = Timing().beacon_unjoined_us

@@ -10,7 +10,7 @@ from lossy_network import SECOND, Faults, Host, Network
 from distinv._util.hosts import host_rank
 from distinv.config import Timing
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Notice, PeerSeen
+from distinv.wire.events import Notice, PeerSeen
 from distinv.wire.preference import Strangers
 from distinv.wire.seal import KeySeal
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from distinv.config import Limits
-from distinv.wire.bundles import encode_bundled
-from distinv.wire.codec import decode_untrusted, encode
+from distinv.wire.codec import decode_untrusted, encode, encode_bundled
 from distinv.wire.messages import BUNDLE_BYTES, Message, Replies, Reply
 from distinv.wire.versions import Since
 

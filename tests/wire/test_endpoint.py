@@ -8,7 +8,7 @@ from lossy_network import CLEAN, SECOND, Faults, Host, Network, both_connected, 
 
 from distinv.config import Limits, Timing
 from distinv.errors import ConfigError
-from distinv.wire.endpoint import LinkReset, Notice
+from distinv.wire.events import LinkReset, Notice
 from distinv.wire.frame import HEADER_BYTES, Ack, Announce, Data, Unordered, parse_chunks_untrusted
 from distinv.wire.seal import KeySeal, PlainSeal
 
@@ -373,7 +373,7 @@ def test_warning_rate_limiter_is_bounded() -> None:
     for port in range(1, 100):
         a.on_datagram(b"dI\x09" + bytes(60), ("10.0.0.2", port))
     assert len(a.notices()) == 99
-    assert len(a.endpoint._next_notice_at) == 5
+    assert len(a.endpoint._notices._next_notice_at) == 5
 
 
 @pytest.mark.parametrize("seal", [PlainSeal(), KeySeal(bytes(32))], ids=["plain", "key"])

@@ -8,7 +8,7 @@ from sweeps import sweep
 
 from distinv.config import Timing
 from distinv.transport.api import Address
-from distinv.wire.endpoint import DuplicateSeen, Incoming, Notice, PeerSeen
+from distinv.wire.events import DuplicateSeen, Incoming, Notice, PeerSeen
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
 
 SEALS: list[Seal] = [PlainSeal(), KeySeal(bytes(32))]

@@ -8,7 +8,7 @@ from lossy_network import SECOND, Host, Network
 from distinv.credentials import Claims, make_claims
 from distinv.errors import BadDatagram, ConfigError
 from distinv.wire import keyring
-from distinv.wire.endpoint import Notice
+from distinv.wire.events import Notice
 from distinv.wire.keyring import (
     KEYS_MAX,
     ClusterSeal,

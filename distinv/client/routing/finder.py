@@ -16,7 +16,7 @@ from distinv.client.routing.dialer import Dialer
 from distinv.client.routing.servers import Server, ServerTable
 from distinv.entry import NodeId
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.messages import Beacon, ClusterDissolved, Discover, Ping
 
 

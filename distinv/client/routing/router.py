@@ -22,7 +22,7 @@ from distinv.client.routing.servers import Server
 from distinv.entry import Ballot, NodeId
 from distinv.errors import DistinvError, NoQuorum
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Incoming, LinkReset, Notice, PeerSeen
+from distinv.wire.events import Incoming, LinkReset, Notice, PeerSeen
 from distinv.wire.messages import Beacon, ClusterDissolved, Pong, Servers
 
 LEADERLESS = frozenset({"no_leader", "no_quorum", "not_leader"})

@@ -21,7 +21,7 @@ from distinv.errors import StoreDamaged
 from distinv.server.clients.handler import ClientHandler
 from distinv.server.context import Context
 from distinv.wire.batch import opened_at
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.mark import HASH_PREFIX_BYTES, Mark, decode_mark_untrusted
 from distinv.wire.messages import (
     Answer,

@@ -34,7 +34,7 @@ from distinv.wire.batch import (
     PluginSwitch,
     Revocation,
 )
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.messages import Beacon
 from distinv.wire.shared_limits import (
     Limit,

@@ -50,7 +50,7 @@ from distinv.multicast.api import (
 )
 from distinv.server.context import Context, plugin_random
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.messages import Append, AppendAck, AppendMismatch, HeartbeatAck, MulticastBody
 
 WRAPPING_BYTES = len(encode(MulticastBody(bytes(1 << 16), NUMBER_MAX))) - (1 << 16)

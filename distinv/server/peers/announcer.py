@@ -23,7 +23,7 @@ from distinv.server.store.machine import Machine, StoreDigest
 from distinv.transport.api import Address
 from distinv.wire import messages
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Incoming, Notice
+from distinv.wire.events import Incoming, Notice
 from distinv.wire.messages import Beacon
 from distinv.wire.shared_limits import encode_limits
 

@@ -23,7 +23,7 @@ from distinv.entry import NodeId
 from distinv.server.context import Context
 from distinv.server.store.machine import Machine
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Incoming
+from distinv.wire.events import Incoming
 from distinv.wire.messages import Beacon, ClusterDissolved, ClusterProbe, ClusterProbeReply
 
 

@@ -16,7 +16,7 @@ from distinv.server.peers.announcer import Announcer
 from distinv.server.peers.dissolving import Dissolved, Dissolving
 from distinv.server.peers.duplicate_identity import DuplicateIdentity
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import DuplicateSeen, Incoming, Notice, PeerSeen
+from distinv.wire.events import DuplicateSeen, Incoming, Notice, PeerSeen
 from distinv.wire.messages import (
     Beacon,
     ClusterDissolved,

@@ -525,13 +525,13 @@ class Holder(Insider):
 
 INBOX = (
     "wire.endpoint.Endpoint.receive_untrusted",
-    "wire.endpoint.Endpoint._reject_version_untrusted",
+    "wire.notices.Notices.reject_version_untrusted",
 )
 TARGETS = (
     Target(
         "outsider",
         "datagrams sent to a server by a peer that lacks the cluster key",
-        (*INBOX, "wire.endpoint.Endpoint._take_wrong_key_untrusted"),
+        (*INBOX, "wire.notices.Notices.take_wrong_key_untrusted"),
         Outsider,
         per_seed=8_000,
         check_every=4_000,

@@ -13,7 +13,8 @@ from distinv.testing.fuzzing.corpus import captured
 from distinv.testing.fuzzing.mutation import EDGES, Mutator
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.transport.api import Address
-from distinv.wire.endpoint import Endpoint, LinkReset
+from distinv.wire.endpoint import Endpoint
+from distinv.wire.events import LinkReset
 from distinv.wire.frame import (
     VERSION,
     WRONG_KEY,
@@ -249,8 +250,8 @@ TARGETS = (
         "datagrams and chunks that a malicious peer sends to an endpoint",
         (
             "wire.endpoint.Endpoint.receive_untrusted",
-            "wire.endpoint.Endpoint._reject_version_untrusted",
-            "wire.endpoint.Endpoint._take_wrong_key_untrusted",
+            "wire.notices.Notices.reject_version_untrusted",
+            "wire.notices.Notices.take_wrong_key_untrusted",
         ),
         Links,
         per_seed=20_000,
